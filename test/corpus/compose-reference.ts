@@ -1,5 +1,6 @@
 /** Reads a Compose file with Docker Compose itself. This needs no engine. */
 import { spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import path from 'node:path'
 
 type ByName<T> = Readonly<Record<string, T>>
@@ -60,4 +61,23 @@ export function referenceOf(program: string, file: string): Reference | undefine
   if (status !== 0) return undefined
   // Compose writes each dollar sign twice, so that its output is a valid Compose file.
   return { services: {}, ...(JSON.parse(stdout.replaceAll('$$', '$')) as Partial<Reference>) }
+}
+
+/** The keys of the output that name files. `docker compose config` does not check that these exist. */
+interface NamedFiles {
+  readonly services: ByName<{ readonly build?: { context: string; dockerfile?: string } }>
+  readonly secrets?: ByName<{ readonly file?: string; readonly environment?: string }>
+  readonly configs?: NamedFiles['secrets']
+}
+
+/** Whether the repository has the Dockerfiles, secrets and configs of the project. Jangada has no say in this. */
+export function isComplete(reference: Reference): boolean {
+  const { services, secrets, configs } = reference as NamedFiles
+  const dockerfiles = Object.values(services).flatMap(({ build }) =>
+    build?.dockerfile !== undefined && path.isAbsolute(build.context)
+      ? path.resolve(build.context, build.dockerfile)
+      : [],
+  )
+  const files = [secrets, configs].flatMap((all = {}) => Object.values(all))
+  return [...dockerfiles, ...files.flatMap(({ file }) => file ?? [])].every(existsSync)
 }

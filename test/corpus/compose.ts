@@ -21,7 +21,13 @@ import { containerFor } from '../../src/core/units/container.ts'
 import { parseEnvironmentFile } from '../../src/core/units/syntax/environment.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { projectFiles } from '../../src/platform/files/project-files.ts'
-import { project, referenceOf, type ReferenceService, variables } from './compose-reference.ts'
+import {
+  isComplete,
+  project,
+  referenceOf,
+  type ReferenceService,
+  variables,
+} from './compose-reference.ts'
 
 interface Outcome {
   readonly file: string
@@ -29,6 +35,8 @@ interface Outcome {
   /** True if the file asks for several machines or for start-first updates, but the plan does not provide that. */
   readonly isConfined: boolean
   readonly differences: readonly string[]
+  /** See `isComplete`. True if Docker Compose was not asked. */
+  readonly isComplete: boolean
 }
 
 function differencesOf(
@@ -121,6 +129,7 @@ function outcomeOf(
   return {
     file,
     errors,
+    isComplete: reference === undefined || isComplete(reference),
     isConfined: report.warnings.some(({ reason }) =>
       /project runs on one machine|replicas run on the same|do not connect machines|update_config\.order|update a global/.test(
         reason,
@@ -152,13 +161,17 @@ export function sampleOf(outcomes: readonly Outcome[], count: number): readonly 
 }
 
 export function composeReport(outcomes: readonly Outcome[], isListed: boolean): string {
-  const repositories = [...Map.groupBy(outcomes, ({ file }) => file.split('/')[0]).values()]
-  const share = (isCounted: (outcome: Outcome) => boolean): string => {
+  const repositoriesOf = (some: readonly Outcome[]) => [
+    ...Map.groupBy(some, ({ file }) => file.split('/')[0]).values(),
+  ]
+  const complete = outcomes.filter((each) => each.isComplete)
+  const share = (isCounted: (outcome: Outcome) => boolean, some = outcomes): string => {
+    const repositories = repositoriesOf(some)
     const sum = repositories.reduce(
       (total, all) => total + all.filter(isCounted).length / all.length,
       0,
     )
-    return `${((100 * sum) / repositories.length).toFixed(1).padStart(5)} %  ${String(outcomes.filter(isCounted).length).padStart(4)}`
+    return `${((100 * sum) / repositories.length).toFixed(1).padStart(5)} %  ${String(some.filter(isCounted).length).padStart(4)}`
   }
   const kinds = new Set(outcomes.flatMap(({ errors }) => errors.map(kindOf)))
   const details = outcomes.flatMap(({ file, errors, differences }) =>
@@ -170,10 +183,12 @@ export function composeReport(outcomes: readonly Outcome[], isListed: boolean): 
       .map((kind) => `${share(({ errors }) => errors.map(kindOf).includes(kind))}  ${kind}`)
       .toSorted()
       .toReversed(),
-    `${outcomes.length} files, from ${repositories.length} repositories`,
+    `${outcomes.length} files, from ${repositoriesOf(outcomes).length} repositories`,
     `${share(({ errors }) => errors.length === 0)}  are accepted`,
     `${share(({ errors, isConfined }) => errors.length === 0 && !isConfined)}  are accepted, and get the machines and the update order that they ask for`,
     `${share(({ differences }) => differences.length > 0)}  differ from Docker Compose`,
+    `${complete.length} files are complete, from ${repositoriesOf(complete).length} repositories`,
+    `${share(({ errors }) => errors.length === 0, complete)}  of them are accepted`,
     '',
   ].join('\n')
 }

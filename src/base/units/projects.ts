@@ -48,6 +48,9 @@ export const firstUnitOf = (...service: Parameters<typeof serviceNameOf>): strin
 export const nameInProject = (project: string, service: string): string =>
   service.slice(project.length + 1).replace(/@?\.service$/, '')
 
+/** Reads as an empty file. Projects use it for a file that may be absent: `${KEY_FILE:-/dev/null}`. */
+export const nullDevice = '/dev/null'
+
 /** The computer on which a user deploys a project. Paths are absolute. */
 export interface LocalComputer {
   readonly variables: Readonly<Record<string, string | undefined>>

@@ -14,6 +14,7 @@ const keysWithoutEffect: Readonly<Record<string, string>> = {
   extra_hosts: 'the build uses the name servers of its machine',
   isolation: 'only Windows has it',
   network: 'the build uses the default network of its engine',
+  no_cache_filter: 'use no_cache, which applies to all stages',
   platforms: 'the image is built for the platform of the machine that builds',
   provenance: 'the image gets no attestations',
   sbom: 'the image gets no attestations',

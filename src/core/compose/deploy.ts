@@ -4,7 +4,7 @@ import { listNames } from '../../base/text/text.ts'
 import { parseNanoCpus } from '../units/docker-values.ts'
 import { hasFixedPort } from './networks.ts'
 import { volumesFromServices } from './mounts.ts'
-import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
+import { addFlag, isSameValue, type ServiceContext, type ServicePlan } from './plan.ts'
 import { addGpus, addValues, durationMs } from './process.ts'
 import { type ConflictAdvice, isWrittenForSwarm } from './spread.ts'
 import type { Field } from './values.ts'
@@ -15,12 +15,24 @@ const conditions = {
   service_completed_successfully: 'completed',
 } as const
 
+/** Docker Compose takes the words of `restart` and of Swarm's `restart_policy.condition` in both keys. */
+const restartPolicies = {
+  no: 'no',
+  none: 'no',
+  'on-failure': 'on-failure',
+  always: 'always',
+  any: 'always',
+  'unless-stopped': 'always',
+} as const
+const restartWords = Object.keys(restartPolicies) as (keyof typeof restartPolicies)[]
+
 const defaultMonitorMs = 5000
+const labelPattern = /^(?:node|engine)\.labels\.(.+)$/i
 
 export function readDeploy(context: ServiceContext): void {
   const { service, plan } = context
   const deploy = service.get('deploy')
-  const mode = deploy.get('mode').choice(['replicated', 'global', 'replicated-job', 'global-job'])
+  const mode = deploy.get('mode').nonEmpty.choice(['replicated', 'global', 'replicated-job', 'global-job'])
   const replicas = deploy.get('replicas').count() ?? service.get('scale').count() ?? 1
   service.get('scale')
   plan.replicas = mode?.startsWith('global') === true ? 'global' : replicas
@@ -35,7 +47,7 @@ export function readDeploy(context: ServiceContext): void {
   // Swarm never restarts a job's task after the task has succeeded.
   if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }
-  if (deploy.get('endpoint_mode').choice(['vip', 'dnsrr']) !== 'dnsrr')
+  if (deploy.get('endpoint_mode').nonEmpty.choice(['vip', 'dnsrr']) !== 'dnsrr')
     plan.hasVirtualAddress = true
   if (isJob) deploy.get('update_config').warnIfSet('all containers of a job are replaced at once')
   else readUpdate(context, deploy.get('update_config'))
@@ -62,7 +74,7 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const parallelism = update.get('parallelism').count() ?? 1
   const delayMs = durationMs(update.get('delay')) ?? 0
   const monitorMs = durationMs(update.get('monitor')) ?? defaultMonitorMs
-  const [order, action] = [update.get('order'), update.get('failure_action')]
+  const [order, action] = [update.get('order'), update.get('failure_action').nonEmpty]
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
   if (action.text() === 'continue') action.warnIfSet('an update pauses when a container fails')
   const wantsStartFirst = order.choice(['stop-first', 'start-first']) === 'start-first'
@@ -131,7 +143,7 @@ function readPlacement(context: ServiceContext, placement: Field): void {
 
 function readPreference({ plan }: ServiceContext, preference: Field): void {
   const field = preference.get('spread')
-  const label = /^(?:node|engine)\.labels\.([\w./-]+)$/.exec(field.text() ?? '')?.[1]
+  const label = /^(?:node|engine)\.labels\.([\w./-]+)$/i.exec(field.text() ?? '')?.[1]
   if (label === undefined)
     field.warnIfSet('only node.labels.NAME is supported. Replicas are spread over machines anyway')
   else if (plan.replicas === 'global') field.warnIfSet('a global service runs on each machine')
@@ -139,24 +151,26 @@ function readPreference({ plan }: ServiceContext, preference: Field): void {
   preference.rejectOtherKeys()
 }
 
+/** As in Swarm, only the name of a label is case-sensitive. `machineResolver` finds the spelling of a value. */
 function readConstraint({ plan }: ServiceContext, field: Field): void {
-  const [, key = '', operator, value = ''] =
+  const [, written = '', operator, value = ''] =
     /^\s*([^\s=!]+)\s*(==|!=)\s*(.*?)\s*$/.exec(field.text() ?? '') ?? []
-  const label = /^(?:node|engine)\.labels\.(.+)$/.exec(key)?.[1]
+  const [key, label] = [written.toLowerCase(), labelPattern.exec(written)?.[1]]
   if (operator === undefined) field.error('expected a constraint such as node.labels.disk == ssd')
+  else if (value === '') field.error(`the value after ${operator} is missing. Is a variable empty?`)
   else if (key === 'node.role')
     field.warnIfSet('the cluster chooses its voters itself, and all machines run units')
-  else if (key === 'node.platform.os' && (value === 'linux') === (operator === '==')) return
+  else if (key === 'node.platform.os' && isSameValue(value, 'linux') === (operator === '==')) return
   else if (key === 'node.hostname' || key === 'node.id') {
     if (operator === '!=') plan.excluded.machines.push(value)
     else plan.machine = value
-  } else if (/["\\]/.test(`${key}${value}`))
-    field.error('write the label and its value without quotes and backslashes')
+  } else if (/["\\=]/.test(`${key}${value}`))
+    field.error('write the label and its value without quotes, backslashes and "="')
   else if (label !== undefined && operator === '!=') plan.excluded.labels.push([label, value])
   else if (label !== undefined) plan.labels.set(label, value)
   else
     field.error(
-      `${key} is not supported: use node.labels.NAME, and set it with "jangada machine label"`,
+      `${written} is not supported: use node.labels.NAME, and set it with "jangada machine label"`,
     )
 }
 
@@ -174,8 +188,8 @@ export function checkExclusions(
     const { labels, machines } = service.excluded
     const together = grouped.filter(({ group }) => group === service.group)
     for (const other of together.includes(service) ? together : [service]) {
-      const label = labels.find(([key, value]) => other.labels.get(key) === value)
-      const machine = machines.find((each) => each === other.machine)
+      const label = labels.find(([key, value]) => isSameValue(value, other.labels.get(key)))
+      const machine = machines.find((each) => isSameValue(each, other.machine))
       if (label === undefined && machine === undefined) continue
       const what = label === undefined ? `the machine ${machine}` : `the label ${label.join('=')}`
       const reason =
@@ -192,15 +206,11 @@ export function checkExclusions(
  */
 function readRestart({ service, plan }: ServiceContext, policy: Field): void {
   const restart = service.get('restart')
-  const [, name, attempts] =
-    /^(no|false|none|always|unless-stopped|on-failure)(?::(\d+))?$/.exec(restart.text() || 'no') ??
-    []
+  const [, written, attempts] =
+    /^([a-z-]+)(?::(\d+))?$/.exec(restart.asksForSomething ? (restart.text() ?? '') : 'no') ?? []
+  const name = restartWords.find((each) => each === written)
   if (name === undefined) restart.error('expected no, always, unless-stopped or on-failure')
-  const fromRestart =
-    name === 'on-failure' ? name : name === 'always' || name === 'unless-stopped' ? 'any' : 'none'
-  const condition = policy.isSet
-    ? (policy.get('condition').choice(['none', 'on-failure', 'any']) ?? 'any')
-    : fromRestart
+  const condition = policy.isSet ? (policy.get('condition').nonEmpty.choice(restartWords) ?? 'any') : name
   const attemptsMax = policy.get('max_attempts').count() ?? Number(attempts ?? 0)
   const delayMs = durationMs(policy.get('delay'))
   policy
@@ -208,7 +218,7 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
     .warnIfSet('a container that runs for at least one minute counts as successful')
   policy.rejectOtherKeys()
   plan.restart = {
-    policy: ({ none: 'no', 'on-failure': 'on-failure', any: 'always' } as const)[condition],
+    policy: restartPolicies[condition ?? 'no'],
     ...(delayMs !== undefined && { delayMs }),
     ...(attemptsMax > 0 && { attemptsMax }),
   }

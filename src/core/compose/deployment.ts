@@ -2,7 +2,7 @@
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { LoadedProject } from './load.ts'
 import { deployedPlanOf } from './one-off.ts'
-import type { PlanOptions, ProjectPlan, ServicePlan } from './plan.ts'
+import { isSameValue, type PlanOptions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import {
   changesNetwork,
   isSpreadFile,
@@ -47,19 +47,35 @@ export function specOf(plan: ProjectPlan, service: ServicePlan, resolved = place
 export const storedSecretName = (name: string): string =>
   name.replaceAll(/[^\w.-]/g, '-').slice(-48)
 
-/** Throws JGD_COMPOSE_INVALID if a constraint names an unknown machine. */
+interface Machine {
+  readonly id: string
+  readonly name: string
+  readonly metadata: Readonly<Record<string, string>>
+}
+
+/**
+ * Looks up the values of constraints among the machines, because Swarm ignores their case and unit files do not. Throws
+ * JGD_COMPOSE_INVALID if a constraint names an unknown machine.
+ */
 export function machineResolver(
   { services }: ProjectPlan,
-  machines: readonly { readonly id: string; readonly name: string }[],
-): Resolved['machineIdsOf'] {
+  machines: readonly Machine[],
+): Pick<Resolved, 'machineIdsOf' | 'spellingsOf'> {
   const named = services.flatMap(({ name, at, machine: only, excluded }) =>
     [only ?? [], excluded.machines].flat().map((machine) => ({ name, at, machine })),
   )
   const ids = new Map<string, string[]>()
   for (const { id, name } of machines)
-    for (const key of new Set([id, name])) ids.set(key, [...(ids.get(key) ?? []), id])
-  const unknown = named.find(({ machine }) => !ids.has(machine))
-  if (unknown === undefined) return (wanted) => ids.get(wanted) ?? []
+    for (const key of new Set([id, name.toLowerCase()])) ids.set(key, [...(ids.get(key) ?? []), id])
+  const machineIdsOf = (wanted: string): string[] => ids.get(wanted.toLowerCase()) ?? []
+  const spellingsOf = (label: string, value: string): string[] => {
+    const values = machines.flatMap(({ metadata }) =>
+      Object.hasOwn(metadata, label) ? (metadata[label] ?? []) : [],
+    )
+    return [...new Set([value, ...values.filter((each) => isSameValue(value, each))])].toSorted()
+  }
+  const unknown = named.find(({ machine }) => machineIdsOf(machine).length === 0)
+  if (unknown === undefined) return { machineIdsOf, spellingsOf }
   const reason = `services.${unknown.name}: the cluster has no machine ${unknown.machine}`
   throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...unknown.at, reason }), {
     hint: 'jangada machines',

@@ -1,7 +1,7 @@
 /** Describes revisions so that they can be compared. A deployed service gets the keys of Compose, one in each line. */
 
 /** For the flags of `docker run` and the keys of the unit file. Other flags only lose their dashes. */
-const composeKeys: Readonly<Record<string, string>> = {
+export const composeKeys: Readonly<Record<string, string>> = {
   env: 'environment',
   label: 'labels',
   publish: 'ports',
@@ -12,6 +12,7 @@ const composeKeys: Readonly<Record<string, string>> = {
   workdir: 'working_dir',
   'add-host': 'extra_hosts',
   pull: 'pull_policy',
+  'log-opt': 'logging.options',
   'health-cmd': 'healthcheck.test',
   Restart: 'restart',
   RestartSec: 'deploy.restart_policy.delay',
@@ -28,6 +29,8 @@ const composeKeys: Readonly<Record<string, string>> = {
   DependsOn: 'depends_on',
   MachineID: 'deploy.placement.constraints',
   MachineMetadata: 'deploy.placement.constraints',
+  ExcludeMachineID: 'deploy.placement.constraints',
+  ExcludeMetadata: 'deploy.placement.constraints',
   MaxPerMachine: 'deploy.placement.max_replicas_per_node',
   Cpus: 'deploy.resources.reservations.cpus',
   UpdateParallelism: 'deploy.update_config.parallelism',

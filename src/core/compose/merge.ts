@@ -20,6 +20,11 @@ export const forKeys =
     return { ...value, entries: new Map(entries) }
   }
 
+export const forItems =
+  (normalize: Normalizer): Normalizer =>
+  (value) =>
+    value.kind === 'list' ? { ...value, items: value.items.map(normalize) } : value
+
 /** `[A=1, B]` becomes `{A: 1, B: null}`. */
 const toMapping: Normalizer = (value) => {
   if (value.kind !== 'list' || value.items.some(({ kind }) => kind !== 'scalar')) return value
@@ -58,6 +63,8 @@ const longForm =
     )
 
 const withLabels = forKeys({ labels: toMapping })
+const deviceRequests = forItems(forKeys({ options: toMapping }))
+const resources = forKeys({ reservations: forKeys({ devices: deviceRequests }) })
 
 export const normalize = forKeys({
   services: forKeys({
@@ -65,13 +72,15 @@ export const normalize = forKeys({
       annotations: toMapping,
       build: longForm('context', forKeys({ args: toMapping, labels: toMapping })),
       depends_on: toMapping,
-      deploy: withLabels,
+      deploy: forKeys({ labels: toMapping, resources }),
       dns: toList,
       dns_search: toList,
       env_file: toList,
       environment: toMapping,
       extends: longForm('service'),
       extra_hosts: toHostList,
+      gpus: deviceRequests,
+      label_file: toList,
       labels: toMapping,
       networks: toMapping,
       sysctls: toMapping,
@@ -118,7 +127,7 @@ function merge(base: Value, override: Value, path: string): Value {
   if (targetListPath.test(path)) return { ...base, items: [...base.items, ...override.items] }
   // The same relative path in two directories names two files.
   const keyOf = (item: Value): string =>
-    `${path.endsWith('/env_file') ? item.at.directory : ''}:${textOf(item)}`
+    `${path.endsWith('_file') ? item.at.directory : ''}:${textOf(item)}`
   const keys = new Set(base.items.map(keyOf))
   const added = override.items.filter((item) => item.kind !== 'scalar' || !keys.has(keyOf(item)))
   return { ...base, items: [...base.items, ...added] }

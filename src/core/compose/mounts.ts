@@ -5,9 +5,9 @@
  * uploads them. Otherwise the path becomes a volume for the container's data.
  */
 import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
-import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { fromUtf8, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
-import type { LocalComputer } from '../../base/units/projects.ts'
+import { type LocalComputer, nullDevice } from '../../base/units/projects.ts'
 import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
 import { copyKeys, declarationOf, declaredName } from './declarations.ts'
@@ -155,6 +155,8 @@ const tmpfsSize = (text: string): string =>
   /[. ]/.test(text) ? String(parseBytes(text) ?? text) : text.replace(/i?b$/i, '')
 
 function longMount(field: Field): Mount | undefined {
+  if (/^(?:image|cluster|npipe)$/.test(field.get('type').text() ?? ''))
+    return field.get('type').rejectIfSet('use a volume, a bind mount or a tmpfs')
   const type = field.get('type').choice(['volume', 'bind', 'tmpfs'] as const)
   const [bind, volume, tmpfs] = [field.get('bind'), field.get('volume'), field.get('tmpfs')]
   const [size, mode] = [tmpfs.get('size').text(), tmpfs.get('mode').mode()]
@@ -171,8 +173,11 @@ function longMount(field: Field): Mount | undefined {
   if (bind.get('create_host_path').boolean() === false)
     bind
       .get('create_host_path')
-      .warnIfSet('if the path is missing, the container gets an empty directory')
-  if (bind.get('recursive').text() !== 'enabled') bind.get('recursive').rejectIfSet('remove it')
+      .warn('this has no effect: if the path is missing, the container gets an empty directory')
+  if (bind.get('recursive').text() !== 'enabled')
+    bind.get('recursive').rejectIfSet('a path is mounted with all mounts below it. Remove the key')
+  field.get('image').warnIfSet('the mount is not of the type image')
+  volume.get('labels').warnIfSet('write the labels where the volume is declared')
   volume.get('subpath').rejectIfSet('mount the whole volume, or declare another one')
   const [source = '', target = ''] = [field.get('source').text(), field.get('target').text()]
   const isReadOnly = field.get('read_only').boolean() === true
@@ -407,6 +412,7 @@ function addConfigOrSecret(
   if (declared === undefined) return
   const { name, isExternal } = declaredName(project.name, key, declared)
   const content = contentOf(context, declared, isExternal)
+  refuseTemplates(project.computer, declared.get('template_driver'), content)
   const origin = `${project.name} config ${key}`
   const options = joinFields([
     `target=${target}`,
@@ -429,7 +435,7 @@ function addConfigOrSecret(
       isReadOnly: true,
     })
   } else if (content !== undefined) {
-    const value = content.kind === 'text' ? utf8(content.text) : project.computer.read(content.path)
+    const value = bytesOf(project.computer, content)
     if (value === undefined) declared.error('a secret must be one file')
     else plan.secrets.push({ name: key, value, options })
   }
@@ -443,17 +449,31 @@ function accessOf(item: Field): FileAccess {
   return { mode, uid, gid }
 }
 
+type Content = { kind: 'path'; path: string } | { kind: 'text'; text: string }
+
+const bytesOf = (computer: LocalComputer, content: Content): Uint8Array | undefined =>
+  content.kind === 'text' ? utf8(content.text) : computer.read(content.path)
+
+/** Only Swarm fills in templates. They change nothing in a text without `{{`. */
+function refuseTemplates(computer: LocalComputer, driver: Field, content?: Content): void {
+  const bytes = driver.isSet && content !== undefined ? bytesOf(computer, content) : undefined
+  if (bytes === undefined || fromUtf8(bytes).includes('{{'))
+    driver.rejectIfSet('templates are not filled in. Use "content" with variables')
+}
+
 function contentOf(
   { project }: ServiceContext,
   declared: Field,
   isExternal: boolean,
-): { kind: 'path'; path: string } | { kind: 'text'; text: string } | undefined {
+): Content | undefined {
   const [file, variable, text] = ['file', 'environment', 'content'].map((key) =>
     declared.get(key).text(),
   )
   declared.get('labels').warnIfSet('configs and secrets have no labels')
-  for (const key of ['driver', 'driver_opts', 'template_driver'])
+  for (const key of ['driver', 'driver_opts'])
     declared.get(key).rejectIfSet('use file, environment or content')
+  // `refuseTemplates` reads this key.
+  declared.get('template_driver')
   declared.rejectOtherKeys()
   if (isExternal) return undefined
   if (text !== undefined) return { kind: 'text', text }
@@ -464,6 +484,7 @@ function contentOf(
       : { kind: 'text', text: value }
   }
   if (file === undefined) return declared.error('expected file, environment, content or external')
+  if (file === nullDevice) return { kind: 'text', text: '' }
   if (
     lacksFiles(project.computer, declared.get('file'), 'Use "content", "environment" or "external"')
   )

@@ -11,6 +11,7 @@ import {
   type NetworkPlan,
   type ServiceContext,
 } from './plan.ts'
+import { reportUnitProblem } from './unit-problems.ts'
 import type { Field } from './values.ts'
 
 export function readNetworks(context: ServiceContext): void {
@@ -107,10 +108,16 @@ function joinNetwork(
       .map((pair) => `driver-opt=${pair}`),
   ]
   for (const each of ['gw_priority', 'interface_name', 'link_local_ips', 'mac_address']) {
-    use.get(each).warnIfSet('engines before Docker 25 cannot set it for a network')
+    use.get(each).warnIfSet('older engines cannot set it for a network')
   }
+  // `readNetworks` has read this key only if there are several networks.
+  use.get('priority')
   use.rejectOtherKeys()
   if (declared === undefined) return
+  if (declared.get('enable_ipv4').boolean() === false)
+    declared
+      .get('enable_ipv4')
+      .error('this is not supported: every network has IPv4. Remove the key')
   const { name, isExternal } = declaredName(project.name, key, declared)
   if (builtInNetworks.includes(name)) return addFlag(context, use, 'network', name)
   if (context.isSpread) return joinOverlay(context, { name, use, declared }, aliases)
@@ -137,7 +144,7 @@ function joinOverlay(
     field.warnIfSet('the networks of the overlay have no options')
   declared.get('ipam').warnIfSet('containers get addresses from the setting overlay-range')
   // Mark these keys as known. `decideSpread` has already checked the first two.
-  for (const key of ['driver', 'enable_ipv6', 'enable_ipv4', 'attachable']) declared.get(key)
+  for (const key of ['driver', 'enable_ipv6', 'attachable']) declared.get(key)
   declared.rejectOtherKeys()
 }
 
@@ -172,13 +179,12 @@ function readDeclaration(declared: Field, name: string, isShared: boolean): Netw
   ]
   // Accept and ignore this key: any container can attach to a bridge.
   declared.get('attachable')
-  if (declared.get('enable_ipv4').boolean() === false)
-    declared.get('enable_ipv4').rejectIfSet('remove it')
-  ipam.get('driver').choice(['default'])
+  if (ipam.get('driver').text() !== 'default')
+    ipam.get('driver').rejectIfSet("use Docker's own address management")
   ipam.get('options').warnIfSet("Docker's own address management has no options")
   for (const each of [declared, ipam]) each.rejectOtherKeys()
   const refusal = parseNetworkCreate(words)
-  if (typeof refusal === 'string') declared.error(refusal)
+  if (typeof refusal === 'string') reportUnitProblem(declared, refusal)
   return { name, words, isShared }
 }
 
@@ -186,7 +192,7 @@ function rangeFlags(range: Field): readonly string[] {
   const flags = ['subnet', 'ip_range', 'gateway'].flatMap((key) =>
     range
       .get(key)
-      .texts()
+      .nonEmpty.texts()
       .map((value) => `--${key.replace('_', '-')}=${value}`),
   )
   const reserved = range.get('aux_addresses').pairs()

@@ -244,6 +244,10 @@ export function addFlag(
 export const joinFields = (fields: readonly string[]): string =>
   fields.map((field) => (/[",]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field)).join(',')
 
+/** Compares the values of placement constraints. Swarm ignores their case. */
+export const isSameValue = (value: string, other: string | undefined): boolean =>
+  value.toLowerCase() === other?.toLowerCase()
+
 /** The `--name` of a service's container. */
 export const replicaNameOf = (project: string, service: string, instance: string): string =>
   `${project}-${service}-${instance}`

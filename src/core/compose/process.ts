@@ -1,6 +1,6 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
-import { parseDuration, splitOnce } from '../units/docker-values.ts'
+import { isCdiName, parseDuration, splitOnce } from '../units/docker-values.ts'
 import {
   isVariableName,
   parseEnvironmentFile,
@@ -78,11 +78,11 @@ const keysWithoutEffect: Readonly<Record<string, string>> = {
   credential_spec: onlyWindows,
   develop: 'there is no "watch". Run "up" again after a change',
   isolation: onlyWindows,
+  pull_refresh_after: 'to get a newer image: jangada compose up --pull always',
 }
 
 /** Maps each unsupported key to advice on what to do instead. */
 const unsupportedKeys: Readonly<Record<string, string>> = {
-  label_file: 'write the labels under "labels"',
   models: 'run the model as a service',
   post_start: 'let the command of the container do this, or a service that depends on this one',
   pre_stop: 'let the container do this when it gets its stop signal',
@@ -100,6 +100,7 @@ export function readProcess(context: ServiceContext): void {
   for (const [key, flag] of Object.entries(booleanFlags)) {
     if (service.get(key).boolean() === true) addFlag(context, service.get(key), flag)
   }
+  readLabelFiles(context)
   for (const [key, flag] of Object.entries(mappingFlags)) addPairs(context, service.get(key), flag)
   for (const [key, why] of Object.entries(keysWithoutEffect)) service.get(key).warnIfSet(why)
   for (const [key, instead] of Object.entries(unsupportedKeys))
@@ -256,22 +257,31 @@ export const withoutOverriddenVariables = (
     return secretsOfVariables(secret.name, kept)
   })
 
+/** The files have the syntax of `env_file`, but see only the labels before them as variables. `labels` overrides them. */
+function readLabelFiles(context: ServiceContext): void {
+  const [files, labels] = [context.service.get('label_file'), new Map<string, string>()]
+  if (files.asksForSomething && lacksFiles(context.project.computer, files, 'Use "labels"')) return
+  for (const item of files.items()) readVariableFile(context, item, () => undefined, labels, '')
+  for (const [name] of context.service.get('labels').entries()) labels.delete(name)
+  for (const [name, value] of labels) addFlag(context, files, 'label', `${name}=${value}`)
+}
+
 /** Adds the variables of a file to `variables`, which already contains the variables of earlier files. */
 function readVariableFile(
   { project, report }: ServiceContext,
   item: Field,
   lookup: Lookup,
   variables: Map<string, string>,
+  advice = '. Create it, or write "required: false"',
 ): void {
   if (lacksFiles(project.computer, item, 'Use "environment" or "secrets" with variables')) return
   const written = (item.isMapping ? item.get('path') : item).text() ?? ''
   const isRequired = !item.isMapping || item.get('required').boolean() !== false
-  const isRaw = item.isMapping && item.get('format').choice(['raw']) === 'raw'
+  const isRaw = item.isMapping && item.get('format').nonEmpty.choice(['raw']) === 'raw'
   if (item.isMapping) item.rejectOtherKeys()
   const path = resolveWithHome(project.computer.homeDirectory, item.at.directory, written)
   const bytes = project.computer.read(path)
-  if (bytes === undefined && isRequired)
-    item.error(`the file ${written} does not exist. Create it, or write "required: false"`)
+  if (bytes === undefined && isRequired) item.error(`the file ${written} does not exist${advice}`)
   const at = locationOfFile(project.computer, path)
   const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
   if (!isRaw) parseVariables(text, lookup, at, report, variables)
@@ -338,13 +348,18 @@ function readDevices(context: ServiceContext): void {
       ? ['source', 'target', 'permissions'].map((key) => item.get(key))
       : [item]
     if (item.isMapping) item.rejectOtherKeys()
-    addFlag(context, item, 'device', parts.flatMap((part) => part.text() ?? []).join(':'))
+    const text = parts.flatMap((part) => part.nonEmpty.text() ?? []).join(':')
+    // Docker Compose prints a CDI name as both the source and the target.
+    const [, name = text] = /^(.+):\1(?::rwm)?$/.exec(text) ?? []
+    addFlag(context, item, 'device', isCdiName(name) ? name : text)
+    if (isCdiName(name)) item.warn(unknownDeviceWarning('this CDI device'))
   }
   for (const item of service.get('gpus').items()) addGpus(context, item)
 }
 
 /** `request` is either `all` or a mapping with the same keys as a device in `deploy.resources.reservations`. */
 export function addGpus(context: ServiceContext, request: Field): void {
+  request.warn(unknownDeviceWarning('a GPU'))
   if (!request.isMapping) return addFlag(context, request, 'gpus', request.text())
   const [driver, count] = [request.get('driver').text(), request.get('count').text()]
   const ids = request.get('device_ids').texts()
@@ -361,10 +376,10 @@ export function addGpus(context: ServiceContext, request: Field): void {
     ...(options.length === 0 ? [] : [`options=${options.join()}`]),
   ]
   addFlag(context, request, 'gpus', joinFields(fields))
-  request.warn(
-    'the cluster does not know which machines have a GPU. Label them, and name the label in deploy.placement.constraints',
-  )
 }
+
+const unknownDeviceWarning = (device: string): string =>
+  `the cluster does not know which machines have ${device}. Label them, and name the label in deploy.placement.constraints`
 
 /** The log drivers that support `docker logs` on every engine. */
 const readableLogDrivers = ['json-file', 'local', 'journald']

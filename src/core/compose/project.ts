@@ -16,6 +16,7 @@ import { readMounts, volumesFromServices } from './mounts.ts'
 import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
 import {
   addFlag,
+  isSameValue,
   replicaNameOf,
   taskSlotPlaceholder,
   type PlanOptions,
@@ -28,6 +29,7 @@ import { readSchedule } from './schedule.ts'
 import { type ConflictAdvice, decideSpread, groupsOf, spreadAdvice } from './spread.ts'
 import { withFittingTexts } from './texts.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
+import { reportUnitProblem } from './unit-problems.ts'
 import { Field, Report } from './values.ts'
 import { readHosts } from './hosts.ts'
 
@@ -47,9 +49,9 @@ export function planProject(
   const isSpread = decideSpread(project.name, root, options)
   const shared = { project, options, report, root, isSpread }
   const services = withFittingTexts(names.map((name) => readService(shared, name)))
-  // Mark these keys as known. `version` has had no meaning since Compose 2.
-  for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
-  root.get('models').rejectIfSet('run the model as a service')
+  // Mark these keys as known. `version` has had no meaning since Compose 2, and a declaration has none until it is used.
+  for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets', 'models'])
+    root.get(key)
   if (root.get('services').isSet) root.rejectOtherKeys()
   else root.error('the file has no "services"')
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
@@ -257,7 +259,7 @@ function checkOneMachine(
       : [...constraints, ['the machine', machine] as const]) {
       const other = required.get(key) ?? { value, by: name }
       required.set(key, other)
-      if (other.value === value) continue
+      if (isSameValue(value, other.value)) continue
       fieldOf(service).error(
         `${together}, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}${advise(name, other.by)}`,
       )
@@ -393,5 +395,5 @@ function checkSharedUploads(project: ProjectPlan, fieldOf: (service: ServicePlan
 
 function checkUnitFile(project: ProjectPlan, service: ServicePlan, field: Field): void {
   const parsed = parseDraft(project, service)
-  if (!parsed.ok) for (const { reason } of parsed.problems) field.error(reason)
+  if (!parsed.ok) for (const { reason } of parsed.problems) reportUnitProblem(field, reason)
 }

@@ -1,6 +1,6 @@
 /** Rewrites a merged project so that it keeps its meaning as a single file in the project's directory. */
 import { type LoadedProject, lookupAt } from './load.ts'
-import { forKeys, type Normalizer } from './merge.ts'
+import { forItems, forKeys, type Normalizer } from './merge.ts'
 import { relativePath, resolvePath } from './paths.ts'
 import { type Mapping, mappingOf, type SourceLocation, type Value } from './values.ts'
 
@@ -10,11 +10,6 @@ const textAt = ({ entries }: Mapping, key: string): string => {
   const value = entries.get(key)
   return value?.kind === 'scalar' ? (value.text ?? '') : ''
 }
-
-const forItems =
-  (normalize: Normalizer): Normalizer =>
-  (value) =>
-    value.kind === 'list' ? { ...value, items: value.items.map(normalize) } : value
 
 /**
  * Adds the default condition. Normalization turns a `depends_on` list into keys without values, and Docker Compose
@@ -77,6 +72,7 @@ export function asSingleFile(project: LoadedProject): Value {
     depends_on: forKeys({ '*': withCondition }),
     env_file: forItems((item) => forKeys({ path })(path(item))),
     environment: withValues((name, at) => lookupAt(project, at)(name)),
+    label_file: forItems(path),
     volumes: forItems(mount),
   })
   const files = forKeys({ '*': forKeys({ file: path }) })

@@ -176,7 +176,7 @@ const isPlacedBySwarmRole = (service: Field): boolean =>
     .get('placement')
     .get('constraints')
     .items()
-    .some((constraint) => /^\s*node\.role\b/.test(constraint.text() ?? ''))
+    .some((constraint) => /^\s*node\.role\b/i.test(constraint.text() ?? ''))
 
 /**
  * Returns an obstacle if the service has labels but is outside the overlay. The cluster's socket lists only containers

@@ -29,6 +29,8 @@ export interface Resolved {
   imageOf(build: BuildPlan): string
   /** Returns at least one id. There can be several, because machines may have the same name. */
   machineIdsOf(nameOrId: string): readonly string[]
+  /** The value, and its other spellings that machines have for this label. */
+  spellingsOf(label: string, value: string): readonly string[]
 }
 
 /** For checking and showing a unit file without a cluster. */
@@ -37,6 +39,7 @@ export const placeholders: Resolved = {
   secretNameOf: ({ name }) => name,
   imageOf: () => 'image-to-be-built',
   machineIdsOf: () => ['0'.repeat(32)],
+  spellingsOf: (_label, value) => [value],
 }
 
 /**
@@ -145,6 +148,8 @@ function placementSection(
     const isGlobal = project.services.find((each) => each.name === name)?.replicas === 'global'
     return `DependsOn=${project.name}-${name}${isGlobal ? '' : '@'}.service:${kind}`
   })
+  const pairsOf = ([label, value]: readonly [string, string]): string[] =>
+    resolved.spellingsOf(label, value).map((each) => `"${label}=${each}"`.replaceAll('%', '%%'))
   // A global service that is pinned to one machine becomes an ordinary unit on that machine.
   const isGlobal = replicas === 'global' && machine === undefined
   return [
@@ -153,15 +158,11 @@ function placementSection(
     ...(service.isFenced ? ['Fencing=stop'] : []),
     ...volumePolicyLines(service),
     ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdsOf(machine)[0]}`]),
-    ...[...labels].map(
-      ([label, value]) => `MachineMetadata="${`${label}=${value}`.replaceAll('%', '%%')}"`,
-    ),
+    ...[...labels].flatMap(pairsOf).map((pair) => `MachineMetadata=${pair}`),
     ...service.excluded.machines
       .flatMap((each) => resolved.machineIdsOf(each))
       .map((id) => `ExcludeMachineID=${id}`),
-    ...service.excluded.labels.map(
-      (label) => `ExcludeMetadata="${label.join('=').replaceAll('%', '%%')}"`,
-    ),
+    ...service.excluded.labels.flatMap(pairsOf).map((pair) => `ExcludeMetadata=${pair}`),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
     ...new Set([...conditions, ...service.hostPathLines]),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),

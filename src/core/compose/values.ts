@@ -111,6 +111,20 @@ export class Field {
     return this.value !== undefined
   }
 
+  /** False if the field is absent, empty, `false` or `0`. A variable that is not set often gives such a value. */
+  get asksForSomething(): boolean {
+    const { value } = this
+    if (value === undefined) return false
+    if (value.kind === 'scalar') return !/^(?:|false|0)$/.test(value.text ?? '')
+    return (value.kind === 'list' ? value.items.length : value.entries.size) > 0
+  }
+
+  /** For a key whose empty text means its default in Docker Compose. */
+  get nonEmpty(): Field {
+    const isEmpty = this.value?.kind === 'scalar' && this.value.text === ''
+    return isEmpty ? new Field(undefined, this.at, this.#path, this.#report) : this
+  }
+
   get isMapping(): boolean {
     return this.value?.kind === 'mapping'
   }
@@ -123,14 +137,14 @@ export class Field {
     this.#report.warn(this.at, `${this.#path}: ${reason}`)
   }
 
-  /** Warns if the field is set. */
+  /** Warns if the field asks for something. */
   warnIfSet(why: string): void {
-    if (this.isSet) this.warn(`this has no effect: ${why}`)
+    if (this.asksForSomething) this.warn(`this has no effect: ${why}`)
   }
 
-  /** Refuses the project if the field is set. */
-  rejectIfSet(instead: string): void {
-    if (this.isSet) this.error(`this is not supported: ${instead}`)
+  /** Refuses the project if the field asks for something. */
+  rejectIfSet(instead: string): undefined {
+    if (this.asksForSomething) this.error(`this is not supported: ${instead}`)
   }
 
   text(): string | undefined {

@@ -180,3 +180,7 @@ export function parsePublish(text: string): PublishedPorts | undefined {
   if (host[1] - host[0] === to - from) return { container, hostIp, host: host[0] }
   return from === to ? { container, hostIp, host: `${host[0]}-${host[1]}` } : undefined
 }
+
+/** Whether the text names a device of the Container Device Interface, such as `nvidia.com/gpu=all`. */
+export const isCdiName = (text: string): boolean =>
+  /^[a-z][\w.-]*\/[a-z][\w.-]*=[a-z\d][\w.:-]*$/i.test(text)

@@ -20,6 +20,7 @@ import {
   dockerfileEntry,
   mountEntries,
 } from '../../base/units/blobs.ts'
+import { nullDevice } from '../../base/units/projects.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { PackedBlob, ProjectFiles } from '../../ports/files/blobs.ts'
 import { newSha256 } from '../crypto/digest.ts'
@@ -36,7 +37,9 @@ export function projectFiles(workingDirectory = process.cwd()): ProjectFiles {
     homeDirectory: homedir(),
     kindOf,
     read: (file) =>
-      kindOf(file) === 'file' ? orUnreadable(file, () => readFileSync(file)) : undefined,
+      kindOf(file) === 'file' || file === nullDevice
+        ? orUnreadable(file, () => readFileSync(file))
+        : undefined,
     list: (directory) => orUnreadable(directory, () => readdirSync(directory)),
     realPath: (file) => {
       try {

@@ -1,4 +1,6 @@
 import t from 'tap'
+import { machineResolver } from '../../../src/core/compose/deployment.ts'
+import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
 import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('restart and restart_policy set the restart policy', (t) => {
@@ -8,6 +10,7 @@ t.test('restart and restart_policy set the restart policy', (t) => {
     ['restart: unless-stopped', { policy: 'always' }],
     ['restart: "on-failure:3"', { policy: 'on-failure', attemptsMax: 3 }],
     ['deploy: {restart_policy: {delay: 2s}}', { policy: 'always', delayMs: 2000 }],
+    ['deploy: {restart_policy: {condition: unless-stopped}}', { policy: 'always' }],
     ['restart: always, deploy: {restart_policy: {condition: none}}', { policy: 'no' }],
   ] as const)
     t.strictSame(composeWeb(keys).service().restart, expected, keys)
@@ -60,6 +63,21 @@ t.test('placement and reservations become rules of the unit', (t) => {
     'a limit reserves nothing',
   )
   t.same(rulesOf('resources: {reservations: {cpus: "0.5"}}'), ['Group=shop', 'Cpus=0.5'])
+  t.end()
+})
+
+t.test('as in Swarm, a constraint ignores case, except in the name of a label', (t) => {
+  const constraints = 'Node.Labels.Disk == ssd, node.labels.zone != a, node.HOSTNAME != Old'
+  const { plan, service } = composeWeb(`deploy: {placement: {constraints: [${constraints}]}}`)
+  const machines = machineResolver(plan, [
+    { id: '1', name: 'OLD', metadata: { Disk: 'SSD', zone: 'A' } },
+    { id: '2', name: 'new', metadata: { Disk: 'hdd', disk: 'Ssd', zone: 'b' } },
+  ])
+  const file = unitFileOf(plan, service(), { ...placeholders, ...machines })
+  t.same(file.match(/^(?:Exclude|Machine).*/gm), [
+    ...['MachineMetadata="Disk=SSD"', 'MachineMetadata="Disk=ssd"', 'ExcludeMachineID=1'],
+    ...['ExcludeMetadata="zone=A"', 'ExcludeMetadata="zone=a"'],
+  ])
   t.end()
 })
 

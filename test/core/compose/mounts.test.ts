@@ -33,6 +33,15 @@ t.test(
   },
 )
 
+t.test('a template driver is refused only if the text has a template', (t) => {
+  const errorsOf = (source: string) =>
+    composeWeb('configs: [c]', {}, `configs: {c: {template_driver: golang, ${source}}}`).errors
+  t.same(errorsOf('content: plain'), [])
+  for (const source of ['content: "{{ env }}"', 'external: true'])
+    t.match(errorsOf(source), [/template_driver: this is not supported/], source)
+  t.end()
+})
+
 t.test('a relative path with files is uploaded, with a warning if it is writable', (t) => {
   const files = { 'data/deep/a.conf': '' }
   const readOnly = mount('"./data:/d:ro"', { files })

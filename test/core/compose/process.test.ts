@@ -22,6 +22,25 @@ t.test('a command is split into words as in Docker Compose', (t) => {
   t.end()
 })
 
+t.test('a later label_file overrides an earlier one, and labels override both', (t) => {
+  const files = { first: 'a=1\nb=1\nc=1', second: '# comment\nb="2 $a$SHELL"\ncom.example.d=2' }
+  const setup = { files, shell: { SHELL: 'not seen' } }
+  const { container } = composeWeb('label_file: [first, second], labels: [c=3]', setup)
+  t.has(container().Labels, { a: '1', b: '2 1', c: '3', 'com.example.d': '2' })
+  t.match(composeWeb('label_file: gone').errors, [/label_file: the file gone does not exist/])
+  t.end()
+})
+
+t.test('the name of a CDI device becomes a request for the driver cdi', (t) => {
+  const name = 'nvidia.com/gpu=0:1'
+  for (const device of [`"${name}"`, `{source: "${name}", target: "${name}", permissions: rwm}`]) {
+    const { HostConfig } = composeWeb(`devices: [${device}, /dev/kvm]`).container()
+    t.match(HostConfig?.DeviceRequests, [{ Driver: 'cdi', Count: 0, DeviceIDs: [name] }])
+    t.match(HostConfig?.Devices, [{ PathOnHost: '/dev/kvm' }])
+  }
+  t.end()
+})
+
 t.test('a command ends at a shell operator, with a warning', (t) => {
   for (const text of ['a b && c', 'a b; c', 'a b|c', 'a b 2>/dev/null']) {
     const { container, warnings } = withCommand(text)

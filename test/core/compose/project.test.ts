@@ -59,7 +59,7 @@ t.test('all problems are reported together, each with its line and a remedy', (t
   web:
     image: nginx
     enviroment: {A: a}
-    develop: {}
+    develop: {watch: []}
     x-note: ignored
     ports:
       - 80

@@ -4,6 +4,7 @@ import type { Draft, Mutable, Network, FlagError, RunContext } from './draft.ts'
 import {
   type ContainerPorts,
   splitOnce,
+  isCdiName,
   isIpv4,
   isIpv6,
   parseBoolean,
@@ -173,6 +174,11 @@ const isDeviceMode = (text: string): boolean =>
   /^[rwm]{1,3}$/.test(text) && new Set(text).size === text.length
 
 export function setDevice(draft: Draft, value: string): FlagError | undefined {
+  if (isCdiName(value)) {
+    const request = { Driver: 'cdi', Count: 0, DeviceIDs: [value], Capabilities: [], Options: {} }
+    draft.hostConfig.DeviceRequests = [...(draft.hostConfig.DeviceRequests ?? []), request]
+    return undefined
+  }
   const parts = value.split(':')
   const [source, second, third] = parts
   if (source === undefined || source === '' || parts.length > 3) {

@@ -129,12 +129,12 @@ async function deployFile(
   }
   const result = await context.readComposeFile({ ...file, options }, signal)
   const plan = requirePlan(result)
-  const machineIdsOf = machineResolver(plan, current.machines)
+  const machines = machineResolver(plan, current.machines)
   const drafts = plan.services.map((service) => specOf(plan, service))
   const choice = { declared: result.declared, removesOrphans: removeOrphans }
   const { kept, orphans } = keptServices(plan, current.services, choice, drafts)
   requireUnitCount([...drafts, ...kept])
-  const resolved = { ...(await storeContents(context, plan, result)), machineIdsOf }
+  const resolved = { ...(await storeContents(context, plan, result)), ...machines }
   const services = [...plan.services.map((each) => specOf(plan, each, resolved)), ...kept]
   const response = await deployProject(context, permissions, {
     ...{ project, services: services.toSorted(byName), basedOn: current.number },
@@ -170,7 +170,7 @@ async function storeContents(
   context: ApiContext,
   { name: project, services }: ProjectPlan,
   { archives }: ComposeFileResult,
-): Promise<Omit<Resolved, 'machineIdsOf'>> {
+): Promise<Omit<Resolved, 'machineIdsOf' | 'spellingsOf'>> {
   const secrets = services.flatMap((service) => service.secrets)
   const named = secrets.map(({ name, value }) => ({ name: storedSecretName(name), value }))
   const names = await storeSecrets(context, project, named)

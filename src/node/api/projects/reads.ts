@@ -41,7 +41,7 @@ import type {
   ProjectsResponse,
   ProjectStatus,
 } from './response-schemas.ts'
-import { coversResourceName } from '../../../core/trust/token-limits.ts'
+import { coversMachine, coversResourceName } from '../../../core/trust/token-limits.ts'
 import { readAvailability } from './availability.ts'
 
 /** A waiting request reads the status again after this time, or after `pauseFactor` times the duration of a read. */
@@ -275,8 +275,8 @@ export async function readInputs(
     ...{ number, services, autoscaled: await findAutoscaled(store, name, services), blobs },
     volumes: limits ? volumes.filter((each) => coversResourceName(limits, each)) : volumes,
     otherNetworks: limits ? [] : networksOf(others),
-    machines: machineRows(records).map(({ id, name: machineName, overlay }) => ({
-      ...{ id, name: machineName },
+    machines: machineRows(records).map(({ id, name: machineName, metadata, overlay }) => ({
+      ...{ id, name: machineName, metadata: coversMachine(limits ?? {}, metadata) ? metadata : {} },
       ...(overlay && { overlay }),
     })),
   }

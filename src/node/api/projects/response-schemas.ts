@@ -1,7 +1,7 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/project.ts'
-import { listingSchema, overlayRowSchema, unitRowSchema } from '../response-schemas.ts'
+import { labelsField, listingSchema, overlayRowSchema, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import { boolean, namedSchema, fieldsOf, integer, list } from '../fields.ts'
 import { oneOf, string, strings } from '../fields.ts'
@@ -146,7 +146,12 @@ export const projectInputsSchema = namedSchema(
       description: 'The networks of the other projects.',
     }),
     machines: list(
-      Type.Object({ id: string(), name: string(), overlay: Type.Optional(overlayRowSchema) }),
+      Type.Object({
+        id: string(),
+        name: string(),
+        metadata: labelsField,
+        overlay: Type.Optional(overlayRowSchema),
+      }),
     ),
   },
 )

@@ -18,6 +18,7 @@ const replacedCommands = {
   build: 'jangada compose up --build',
   pull: 'jangada compose up --pull always',
   push: 'the machines get built images from each other; use: jangada compose up',
+  volumes: 'jangada volume ls',
 }
 
 const unsupportedCommand = ([name, hint]: readonly [string, string]): CommandModule => ({

@@ -7,6 +7,7 @@ import { toYaml } from '../../../core/compose/yaml.ts'
 import { defineCommand } from '../command.ts'
 import { choice } from '../options.ts'
 import { printJson } from '../output.ts'
+import { flagWithoutEffect } from './flags.ts'
 import { readProject, requireValid, servicesPositional, withProjectOptions } from './project.ts'
 import { spreadOption } from './up.ts'
 import { replicaNames } from '../../../base/units/services.ts'
@@ -52,6 +53,10 @@ export const config = defineCommand({
         format: choice('Format of the file', ['yaml', 'json']),
         units: { type: 'boolean', describe: 'Print the unit files that "up" would submit' },
         ...spreadOption,
+        // The output is always what Docker Compose prints with `--no-` before these.
+        'env-resolution': flagWithoutEffect,
+        'path-resolution': flagWithoutEffect,
+        normalize: flagWithoutEffect,
       })
       .epilogue('No node is needed.'),
   handler: async (args) => {

@@ -4,7 +4,7 @@ import { toBase64, toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
 import { machineResolver, specOf, storedSecretName } from '../../../core/compose/deployment.ts'
-import { projectServicesMax } from '../../../base/units/projects.ts'
+import { nullDevice, projectServicesMax } from '../../../base/units/projects.ts'
 import { relativePath, resolvePath, resolveWithHome } from '../../../core/compose/paths.ts'
 import type {
   BlobMountPlan,
@@ -61,7 +61,7 @@ export async function prepareServices(
   options: PrepareOptions,
   services = plan.services,
 ): Promise<readonly ServiceSpec[]> {
-  const machineIdsOf = machineResolver(plan, options.current.machines)
+  const machines = machineResolver(plan, options.current.machines)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()
   for (const mount of services.flatMap(({ blobMounts }) => blobMounts))
@@ -81,7 +81,7 @@ export async function prepareServices(
     digestOf: (mount) => digests.get(mount) ?? '',
     secretNameOf: (secret) => secretNames[secrets.indexOf(secret)] ?? '',
     imageOf: ({ service }) => builds.get(service)?.image ?? '',
-    machineIdsOf,
+    ...machines,
   }
   return services.map((service) => {
     const { image } = service
@@ -108,7 +108,7 @@ export function requireFilesInside(
 ): void {
   const realPathOf = (path: string): string =>
     files.realPath(resolvePath(files.workingDirectory, path))
-  const allowed = allowedPaths.map(realPathOf)
+  const allowed = [...allowedPaths, nullDevice].map(realPathOf)
   const sources = services.flatMap(({ blobMounts, image }) => [
     ...blobMounts.map(({ source }) => source),
     ...(typeof image === 'string' ? [] : [image.context]),

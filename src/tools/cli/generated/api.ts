@@ -2692,6 +2692,8 @@ export interface ProjectInputs {
   machines: readonly {
     id: string
     name: string
+    /** The labels of the machine. */
+    metadata: Record<string, string>
     /** Traffic between two machines of the overlay is encrypted if both have WireGuard. */
     overlay?: OverlayRow
   }[]

@@ -52,6 +52,7 @@ t.test('an unsupported Docker Compose command or option fails with an alternativ
   ] as const)
     t.match(await compose(line), { code: 2, err: message }, line)
   t.match(await compose('--ansi never up -y --quiet-pull --no-color'), { code: 0 })
+  t.match(await compose('config --no-env-resolution --no-normalize'), { code: 0 })
   t.match(await compose('exec --no-TTY web ls -d'), { code: 0 }, 'the command keeps its flags')
   t.match(await compose('pull web'), { code: 2, err: /up --pull always/ })
 })
