@@ -148,6 +148,14 @@ const compose = defineBenchmark({
   },
 })
 
+const composeConfig = defineBenchmark({
+  sizes: { calls: { full: 50, smoke: 2 }, services: { full: 50, smoke: 2 } },
+  async run(options) {
+    const { benchComposeConfig } = await import('./compose-config.ts')
+    return resultFromFigures(await benchComposeConfig(options))
+  },
+})
+
 const rollout = defineBenchmark({
   sizes: {
     runs,
@@ -302,6 +310,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     footprint,
     settled,
     compose,
+    'compose-config': composeConfig,
     rollout,
     command,
     ports,

@@ -26,7 +26,9 @@ function argumentsOf(text: string): string[] {
 async function refusalOf(args: readonly string[], isRack: boolean): Promise<string | undefined> {
   const accepted = new Error('the parser has accepted the command')
   try {
-    const { words, commands } = isRack ? { words: [...args], commands: [] } : resolveCommand(args)
+    const { words, commands } = isRack
+      ? { words: [...args], commands: [] }
+      : await resolveCommand(args)
     const parser = isRack ? createRackParser() : createParser('0.1.0', commands)
     parser.middleware(() => {
       throw accepted

@@ -28,11 +28,8 @@ export function declarationOf(
   key: string,
   use: Field,
 ): Field | undefined {
-  const found = root
-    .get(section)
-    .entries()
-    .find(([name]) => name === key)
-  return (
-    found?.[1] ?? use.error(`${key} is not declared. Add it under "${section}" at the top level`)
-  )
+  const all = root.get(section)
+  const declared = all.get(key)
+  if (all.value?.kind === 'mapping' && all.value.entries.has(key)) return declared
+  return use.error(`${key} is not declared. Add it under "${section}" at the top level`)
 }

@@ -15,7 +15,7 @@ import {
   type Value,
 } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
-import { type ComposeDocument, parseYaml } from './yaml.ts'
+import { type ComposeDocument, parseYaml, type SyntaxCache } from './yaml.ts'
 
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {
@@ -75,6 +75,8 @@ interface Context {
   readonly reads: { count: number }
   /** Shared too. */
   readonly serviceTexts: Map<string, string>
+  /** Shared too. Each file is read at least twice, because its variables may include the project's name. */
+  readonly syntax: SyntaxCache
 }
 
 /** Undefined when there is no Compose file. If `report` has errors afterwards, the project is incomplete. */
@@ -103,6 +105,7 @@ export function loadProject(
     depth: 0,
     reads: { count: 0 },
     serviceTexts: new Map<string, string>(),
+    syntax: new Map() as SyntaxCache,
   }
   // Without --file, the `.env` of the working directory is read too, and may set `COMPOSE_FILE`.
   const searchLookup = options.files.length > 0 ? fromShell : withEnvFiles(shell)
@@ -250,14 +253,14 @@ function loadFiles(paths: readonly string[], context: Context): Mapping {
 
 function readDocuments(
   path: string,
-  { computer, report, lookup, directory, projectDirectory, depth, reads }: Context,
+  { computer, report, lookup, directory, projectDirectory, depth, reads, syntax }: Context,
 ): readonly ComposeDocument[] {
   const at = { ...locationOfFile(computer, path, directory), projectDirectory, lookup }
   reads.count += 1
   const isWithinLimits = depth <= depthMax && reads.count <= readsMax
   const bytes = isWithinLimits ? computer.read(path) : undefined
   if (bytes !== undefined)
-    return parseYaml(decodeFile(bytes, at, report), at, lookup, report).map((each) => ({
+    return parseYaml(decodeFile(bytes, at, report), at, lookup, report, syntax).map((each) => ({
       ...each,
       ...normalize(each),
     }))

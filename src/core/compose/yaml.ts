@@ -36,14 +36,20 @@ export interface ComposeDocument extends Mapping {
   readonly serviceTexts: readonly (readonly [name: string, text: string])[]
 }
 
+/** The syntax trees of the texts that were parsed before. */
+export type SyntaxCache = Map<string, ReturnType<typeof parseOnce>>
+
 /** Returns one mapping for each document of the file. Returns none after a syntax error. */
 export function parseYaml(
   text: string,
   file: SourceLocation,
   lookup: Lookup,
   report: Report,
+  cache: SyntaxCache,
 ): readonly ComposeDocument[] {
-  const { documents, error, lineAt, text: parsedText } = parseLeniently(text)
+  const parsed = cache.get(text) ?? parseLeniently(text)
+  cache.set(text, parsed)
+  const { documents, error, lineAt, text: parsedText } = parsed
   if (error !== undefined) {
     report.error(
       { ...file, line: lineAt(error.pos[0]) },

@@ -1,8 +1,7 @@
 /** Finds the command of a command line among all commands. */
 import type { CommandModule } from 'yargs'
-import { commands } from './commands.ts'
 import { commandName } from './completion/definitions.ts'
-import { normalizeComposeArguments, refuseComposeFlags } from './compose/compose.ts'
+import { compose, normalizeComposeArguments, refuseComposeFlags } from './compose/compose.ts'
 import { normalizeRunArguments } from './jobs/run-arguments.ts'
 import { refuseForeignWord, translateSynonyms } from './synonyms.ts'
 
@@ -14,7 +13,8 @@ export interface ResolvedCommand {
 }
 
 /** Translates synonyms, and rewrites the forms of Docker's command lines. Throws JGD_USAGE. */
-export function resolveCommand(argv: readonly string[]): ResolvedCommand {
+export async function resolveCommand(argv: readonly string[]): Promise<ResolvedCommand> {
+  const commands = argv[0] === 'compose' ? [compose] : (await import('./commands.ts')).commands
   refuseComposeFlags(argv)
   const words = [
     ...normalizeRunArguments(normalizeComposeArguments(translateSynonyms(commands, argv))),
