@@ -32,7 +32,9 @@ const labelPattern = /^(?:node|engine)\.labels\.(.+)$/i
 export function readDeploy(context: ServiceContext): void {
   const { service, plan } = context
   const deploy = service.get('deploy')
-  const mode = deploy.get('mode').nonEmpty.choice(['replicated', 'global', 'replicated-job', 'global-job'])
+  const mode = deploy
+    .get('mode')
+    .nonEmpty.choice(['replicated', 'global', 'replicated-job', 'global-job'])
   const replicas = deploy.get('replicas').count() ?? service.get('scale').count() ?? 1
   service.get('scale')
   plan.replicas = mode?.startsWith('global') === true ? 'global' : replicas
@@ -210,7 +212,9 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
     /^([a-z-]+)(?::(\d+))?$/.exec(restart.asksForSomething ? (restart.text() ?? '') : 'no') ?? []
   const name = restartWords.find((each) => each === written)
   if (name === undefined) restart.error('expected no, always, unless-stopped or on-failure')
-  const condition = policy.isSet ? (policy.get('condition').nonEmpty.choice(restartWords) ?? 'any') : name
+  const condition = policy.isSet
+    ? (policy.get('condition').nonEmpty.choice(restartWords) ?? 'any')
+    : name
   const attemptsMax = policy.get('max_attempts').count() ?? Number(attempts ?? 0)
   const delayMs = durationMs(policy.get('delay'))
   policy
