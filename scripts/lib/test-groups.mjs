@@ -53,7 +53,7 @@ export const longScenarios = [
   'test/tools/offline/recover.rack',
   'test/node/api/api.rack',
   'test/scenarios/history',
-  'test/node/jobs/tables.rack',
+  'test/node/workloads/jobs/tables.rack',
   'test/node/agent/fencing.rack',
   'test/node/agent/restart.rack',
   'test/node/agent/shut-down.rack',

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { memoryBlobs } from './jobs/memory-blobs.ts'
+import { memoryBlobs } from './workloads/jobs/memory-blobs.ts'
 import { toHex, utf8 } from '../../src/base/encoding/bytes.ts'
 import { machineId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../../src/base/random.ts'

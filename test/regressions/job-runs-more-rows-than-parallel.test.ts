@@ -4,7 +4,7 @@
  * stored. And the retry of a failed instance started although another row had taken the slot.
  */
 import t from 'tap'
-import { JobHarness } from '../node/jobs/job-harness.ts'
+import { JobHarness } from '../node/workloads/jobs/job-harness.ts'
 
 const parallel = 24
 const runMs = 3000

@@ -12,7 +12,7 @@
 import { parseArgs } from 'node:util'
 import { assert } from '../../../src/base/assert.ts'
 import { usedBytes } from '../../../src/core/store/quota.ts'
-import { verifyAndCountResults, JobHarness } from '../../node/jobs/job-harness.ts'
+import { verifyAndCountResults, JobHarness } from '../../node/workloads/jobs/job-harness.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { runJobWithFaults, jobInvariants } from '../../sim/helpers/job-with-faults.ts'
 

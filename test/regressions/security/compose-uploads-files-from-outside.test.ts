@@ -2,7 +2,7 @@
 import { mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { setUpShop } from '../../tools/cli/compose/shop.ts'
 
 const blobs = { ...memoryBlobs(), exists: async () => false }

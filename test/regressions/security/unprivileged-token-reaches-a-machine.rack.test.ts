@@ -17,7 +17,7 @@ import { ownId } from '../../node/agent/fixture.ts'
 import { realAgent } from '../../node/agent/real-agent.ts'
 import { type AskOptions, makeNode, placement, unitFile } from '../../node/api/fixture.ts'
 import { newTokenOptions } from '../../node/api/jobs/fixture.ts'
-import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { rackDependencies } from '../../rack/dependencies.ts'
 
 t.setTimeout(300_000)

@@ -11,7 +11,7 @@ import {
   putUnitState,
   unitFile,
 } from '../../node/api/fixture.ts'
-import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 /** Decrypts a secret as a voter does for the machine `machineId`. */

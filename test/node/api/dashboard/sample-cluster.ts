@@ -17,7 +17,7 @@ import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
 import { encodeResults } from '../../../../src/node/workloads/jobs/packs.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
-import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import {
   clock,
   ids,

@@ -12,7 +12,7 @@ import { readLocalRecord } from '../../../../src/node/cluster-state/record-acces
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { encodeResults } from '../../../../src/node/workloads/jobs/packs.ts'
 import { storeBlob } from '../../../../src/node/workloads/jobs/tables.ts'
-import { type MemoryBlobs, memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { type MemoryBlobs, memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { ids, makeNode, type Node } from '../fixture.ts'
 
 export interface JobsNode extends Node {

@@ -8,7 +8,7 @@ import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import { callApi } from '../../../support/call-api.ts'
 import { setUpShop } from '../../../tools/cli/compose/shop.ts'
 import { passTime } from '../../../tools/cli/fixture.ts'
-import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 
 t.setTimeout(300_000)
 

@@ -3,7 +3,7 @@ import t, { type Test } from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { networkMembers } from '../../../../src/core/records/keyspace.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
-import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { ids, machine, makeNode, type Node, placement, putUnitState, unitFile } from '../fixture.ts'
 import { startRollouts } from '../rollouts.ts'
 

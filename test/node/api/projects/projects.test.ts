@@ -8,7 +8,7 @@ import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readUnit } from '../../../../src/node/cluster-state/units.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
-import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import {
   ids,
   machine,

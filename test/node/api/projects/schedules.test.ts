@@ -6,7 +6,7 @@ import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { sampleInstance } from '../../../../src/node/workloads/jobs/decisions.ts'
 import { requireInstanceAllowed } from '../../../../src/node/workloads/jobs/instance-units.ts'
 import { parseSample } from '../../../../src/node/workloads/jobs/sample.ts'
-import { memoryBlobs } from '../../jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { makeNode, type Node, unitFile } from '../fixture.ts'
 import { startRollouts } from '../rollouts.ts'
 

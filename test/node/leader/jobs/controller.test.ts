@@ -16,7 +16,7 @@ import {
 } from '../../../../src/node/workloads/jobs/decisions.ts'
 import { storeTable } from '../../../../src/node/workloads/jobs/tables.ts'
 import { putUnitState as unitState } from '../../api/fixture.ts'
-import { verifyAndCountResults, JobHarness } from '../../jobs/job-harness.ts'
+import { verifyAndCountResults, JobHarness } from '../../workloads/jobs/job-harness.ts'
 
 async function keysOf({ store }: JobHarness, key: string): Promise<string[]> {
   const { items } = await listAll(store, { key, rangeEnd: prefixEnd(key) }, 'local')

@@ -3,7 +3,7 @@ import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
 import type { Decision } from '../../../../src/core/placement/decisions.ts'
 import { InstanceMoves } from '../../../../src/node/leader/placement/instance-moves.ts'
 import type { SchedulerRecords } from '../../../../src/node/leader/placement/scheduler-updater.ts'
-import { JobHarness } from '../../jobs/job-harness.ts'
+import { JobHarness } from '../../workloads/jobs/job-harness.ts'
 
 /** Each plan removes the running instance of a real job controller from its machine. */
 async function startPlanning() {

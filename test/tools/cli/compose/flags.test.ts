@@ -6,7 +6,7 @@ import { blobImageName } from '../../../../src/base/units/blobs.ts'
 import { normalizeComposeArguments } from '../../../../src/tools/cli/compose/compose.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
 import { ids, putUnitState } from '../../../node/api/fixture.ts'
-import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../../node/workloads/jobs/memory-blobs.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { db, setUpShop, web } from './shop.ts'
 

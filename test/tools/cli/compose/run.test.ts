@@ -8,7 +8,7 @@ import { jobs } from '../../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import { ids, putUnitState } from '../../../node/api/fixture.ts'
-import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../../node/workloads/jobs/memory-blobs.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { db, setUpShop, web } from './shop.ts'
 

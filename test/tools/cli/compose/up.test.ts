@@ -10,7 +10,7 @@ import { decideAndCommit } from '../../../../src/node/cluster-state/record-acces
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
 import { ids, machine, type Node, putUnitState } from '../../../node/api/fixture.ts'
-import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../../node/workloads/jobs/memory-blobs.ts'
 import { pipedTerminal, testEnvironment } from '../fixture.ts'
 import { db, setUpShop, web } from './shop.ts'
 

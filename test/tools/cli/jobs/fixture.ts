@@ -9,7 +9,7 @@ import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { TableReader } from '../../../../src/node/workloads/jobs/tables.ts'
 import { type JobsNode, recordOf } from '../../../node/api/jobs/fixture.ts'
 import { unitFile } from '../../../node/api/fixture.ts'
-import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { memoryBlobs } from '../../../node/workloads/jobs/memory-blobs.ts'
 import { makeTestCluster, type TestCluster } from '../fixture.ts'
 
 export interface JobsCluster extends TestCluster {

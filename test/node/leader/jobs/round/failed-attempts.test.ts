@@ -8,7 +8,7 @@ import {
   decideRerun,
   findJob,
 } from '../../../../../src/node/workloads/jobs/decisions.ts'
-import { JobHarness } from '../../../jobs/job-harness.ts'
+import { JobHarness } from '../../../workloads/jobs/job-harness.ts'
 
 const attemptsOf = async ({ store }: JobHarness) =>
   (await listRecords(store, jobAttempts, 'local')).flatMap(({ value }) => value.attempts)

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
-import { concat } from '../../../src/base/encoding/bytes.ts'
-import { JangadaError } from '../../../src/base/errors.ts'
-import type { Blobs } from '../../../src/node/blobs/blobs.ts'
-import type { JobBlobs } from '../../../src/node/leader/jobs/context.ts'
+import { concat } from '../../../../src/base/encoding/bytes.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import type { Blobs } from '../../../../src/node/blobs/blobs.ts'
+import type { JobBlobs } from '../../../../src/node/leader/jobs/context.ts'
 
 export interface MemoryBlobs extends JobBlobs, Pick<Blobs, 'findOnlyOn'> {
   readonly stored: Map<string, Uint8Array>

@@ -1,6 +1,6 @@
 import t from 'tap'
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { storeBlob, storeTable, TableReader } from '../../../src/node/workloads/jobs/tables.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
+import { storeBlob, storeTable, TableReader } from '../../../../src/node/workloads/jobs/tables.ts'
 import { memoryBlobs } from './memory-blobs.ts'
 
 const { signal } = new AbortController()

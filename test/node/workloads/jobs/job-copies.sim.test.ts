@@ -1,16 +1,16 @@
 /** A job's results are stored on two machines. These tests cover clusters that have only two machines. */
 import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
-import { jobPacks, machines } from '../../../src/core/records/keyspace.ts'
-import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { jobPacks, machines } from '../../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import {
   putVotingRecord,
   eventMessages,
   timeoutMs,
   write,
-} from '../../sim/helpers/cluster-helpers.ts'
-import { SimulatedCluster } from '../../sim/cluster.ts'
-import { clusterInvariants } from '../../sim/invariants/all.ts'
+} from '../../../sim/helpers/cluster-helpers.ts'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
 import {
   filesOf,
   jobFile,
@@ -19,9 +19,9 @@ import {
   resultsOf,
   startJob,
   waitForJob,
-} from '../../sim/helpers/job-helpers.ts'
-import type { SimulatedMachine } from '../../sim/machine.ts'
-import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
+} from '../../../sim/helpers/job-helpers.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
+import { request, requestFrom } from '../../../sim/helpers/unit-helpers.ts'
 
 const file = jobFile('echo confidential > /results/text')
 

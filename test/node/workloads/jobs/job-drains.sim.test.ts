@@ -1,9 +1,9 @@
 /** A drain lets running job instances finish on their machine, because moving them would discard their work. */
 import t from 'tap'
-import { drainWaitsForJobsMs } from '../../../src/base/units/jobs.ts'
-import { machines } from '../../../src/core/records/keyspace.ts'
-import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
-import { startCluster, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
+import { drainWaitsForJobsMs } from '../../../../src/base/units/jobs.ts'
+import { machines } from '../../../../src/core/records/keyspace.ts'
+import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
+import { startCluster, timeoutMs, write } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   interruptionsOf,
   jobFile,
@@ -11,14 +11,14 @@ import {
   startCount,
   startJob,
   waitForJob,
-} from '../../sim/helpers/job-helpers.ts'
+} from '../../../sim/helpers/job-helpers.ts'
 import {
   explainPlacement,
   nonLeaders,
   request,
   requestFrom,
   unitsOn,
-} from '../../sim/helpers/unit-helpers.ts'
+} from '../../../sim/helpers/unit-helpers.ts'
 
 /** Starts a job with one running instance on each of four machines. */
 async function startClusterWithJob(seconds: number) {

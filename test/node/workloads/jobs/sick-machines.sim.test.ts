@@ -1,9 +1,9 @@
 /** Jobs on a machine that stays ready, although its container engine does not work. */
 import t from 'tap'
-import { JangadaError } from '../../../src/base/errors.ts'
-import { decideStop } from '../../../src/node/workloads/jobs/decisions.ts'
-import type { SimulatedMachine } from '../../sim/machine.ts'
-import { eventMessages, startCluster } from '../../sim/helpers/cluster-helpers.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { decideStop } from '../../../../src/node/workloads/jobs/decisions.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
+import { eventMessages, startCluster } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   changeJob,
   interruptionsOf,
@@ -13,9 +13,9 @@ import {
   startCount,
   startJob,
   waitForJob,
-} from '../../sim/helpers/job-helpers.ts'
-import { nonLeaders } from '../../sim/helpers/unit-helpers.ts'
-import { SimulatedEngine } from '../../sim/ports/engine/engine.ts'
+} from '../../../sim/helpers/job-helpers.ts'
+import { nonLeaders } from '../../../sim/helpers/unit-helpers.ts'
+import { SimulatedEngine } from '../../../sim/ports/engine/engine.ts'
 
 t.test('if an engine hangs for five minutes, its rows run elsewhere', async (t) => {
   const cluster = await startCluster(3)

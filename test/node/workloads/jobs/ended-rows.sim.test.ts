@@ -3,17 +3,17 @@
  * the leader have both lost its result.
  */
 import t from 'tap'
-import { clusterSettings, machines, placements } from '../../../src/core/records/keyspace.ts'
-import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
-import { decideStop } from '../../../src/node/workloads/jobs/decisions.ts'
+import { clusterSettings, machines, placements } from '../../../../src/core/records/keyspace.ts'
+import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
+import { decideStop } from '../../../../src/node/workloads/jobs/decisions.ts'
 import {
   putVotingRecord,
   settingsOf,
   startCluster,
   timeoutMs,
   write,
-} from '../../sim/helpers/cluster-helpers.ts'
-import type { SimulatedCluster } from '../../sim/cluster.ts'
+} from '../../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedCluster } from '../../../sim/cluster.ts'
 import {
   changeJob,
   jobFile,
@@ -23,8 +23,8 @@ import {
   startJob,
   uploadTable,
   waitForJob,
-} from '../../sim/helpers/job-helpers.ts'
-import type { SimulatedMachine } from '../../sim/machine.ts'
+} from '../../../sim/helpers/job-helpers.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
 import {
   explainPlacement,
   machinesRunning,
@@ -35,7 +35,7 @@ import {
   startUnit,
   unitFile,
   unitsOn,
-} from '../../sim/helpers/unit-helpers.ts'
+} from '../../../sim/helpers/unit-helpers.ts'
 
 const unit = 'load@1.service'
 

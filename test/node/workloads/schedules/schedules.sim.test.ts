@@ -3,24 +3,24 @@
  * its clock.
  */
 import t from 'tap'
-import { scheduledJobName } from '../../../src/base/units/schedules.ts'
-import { jobs, scheduleStatuses } from '../../../src/core/records/keyspace.ts'
-import type { JobsResponse } from '../../../src/node/api/jobs/response-schemas.ts'
+import { scheduledJobName } from '../../../../src/base/units/schedules.ts'
+import { jobs, scheduleStatuses } from '../../../../src/core/records/keyspace.ts'
+import type { JobsResponse } from '../../../../src/node/api/jobs/response-schemas.ts'
 import type {
   NewSchedule,
   ScheduleRow,
-} from '../../../src/node/api/jobs/schedule-response-schemas.ts'
-import { parseCalendar } from '../../../src/node/workloads/schedules/calendar.ts'
+} from '../../../../src/node/api/jobs/schedule-response-schemas.ts'
+import { parseCalendar } from '../../../../src/node/workloads/schedules/calendar.ts'
 import {
   eventMessages,
   putKey,
   startCluster,
   timeoutMs,
   write,
-} from '../../sim/helpers/cluster-helpers.ts'
-import type { SimulatedCluster } from '../../sim/cluster.ts'
-import { jobFile, statusOf } from '../../sim/helpers/job-helpers.ts'
-import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
+} from '../../../sim/helpers/cluster-helpers.ts'
+import type { SimulatedCluster } from '../../../sim/cluster.ts'
+import { jobFile, statusOf } from '../../../sim/helpers/job-helpers.ts'
+import { nonLeaders, request } from '../../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
 

@@ -2,25 +2,29 @@
  * A test harness that runs only the job controller, with a real store and simulated time. A few lines stand in for the
  * scheduler and for the agents of any number of machines.
  */
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { revision, term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
-import type { EndedInstances, InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'
-import type { JobSpec, JobStatusRecord } from '../../../src/core/records/schemas/job.ts'
-import { jobStatuses, placements, units } from '../../../src/core/records/keyspace.ts'
-import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
-import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
-import type { Operation } from '../../../src/core/store/types.ts'
-import { withFile } from '../../../src/node/cluster-state/units.ts'
-import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
-import { JobController } from '../../../src/node/leader/jobs/controller.ts'
-import { decideStart, findJob } from '../../../src/node/workloads/jobs/decisions.ts'
-import { readResults } from '../../../src/node/workloads/jobs/packs.ts'
-import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
-import { simulatedCrypto } from '../../sim/ports/crypto.ts'
-import { seededEntropy } from '../../sim/ports/entropy.ts'
-import { logTo, noMetrics } from '../../sim/ports/logs-and-metrics.ts'
-import { LocalStore } from '../../support/local-store.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
+import { revision, term } from '../../../../src/base/ids.ts'
+import { SeededRandom } from '../../../../src/base/random.ts'
+import type {
+  EndedInstances,
+  InstanceReport,
+  RowResult,
+} from '../../../../src/core/jobs/results.ts'
+import type { JobSpec, JobStatusRecord } from '../../../../src/core/records/schemas/job.ts'
+import { jobStatuses, placements, units } from '../../../../src/core/records/keyspace.ts'
+import type { MachineRecord } from '../../../../src/core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
+import type { Operation } from '../../../../src/core/store/types.ts'
+import { withFile } from '../../../../src/node/cluster-state/units.ts'
+import { decideAndCommit } from '../../../../src/node/cluster-state/record-access.ts'
+import { JobController } from '../../../../src/node/leader/jobs/controller.ts'
+import { decideStart, findJob } from '../../../../src/node/workloads/jobs/decisions.ts'
+import { readResults } from '../../../../src/node/workloads/jobs/packs.ts'
+import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
+import { simulatedCrypto } from '../../../sim/ports/crypto.ts'
+import { seededEntropy } from '../../../sim/ports/entropy.ts'
+import { logTo, noMetrics } from '../../../sim/ports/logs-and-metrics.ts'
+import { LocalStore } from '../../../support/local-store.ts'
 import { memoryBlobs } from './memory-blobs.ts'
 
 /** The interval at which an agent asks whether the leader still has its report. */

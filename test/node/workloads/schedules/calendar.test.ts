@@ -3,8 +3,8 @@
  * at 01:00 UTC. The "gap" is the local time that is skipped when daylight saving time begins.
  */
 import t from 'tap'
-import { utcText } from '../../../src/base/units/schedules.ts'
-import { parseCalendar } from '../../../src/node/workloads/schedules/calendar.ts'
+import { utcText } from '../../../../src/base/units/schedules.ts'
+import { parseCalendar } from '../../../../src/node/workloads/schedules/calendar.ts'
 
 const lisbon = 'Europe/Lisbon'
 

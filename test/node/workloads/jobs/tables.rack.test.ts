@@ -7,14 +7,14 @@ import type {
   JobResponse,
   JobResult,
   JobSummary,
-} from '../../../src/node/api/jobs/response-schemas.ts'
+} from '../../../../src/node/api/jobs/response-schemas.ts'
 import {
   jangada,
   retryJangada,
   votersOf,
   waitForStatus,
-} from '../../../rack/demo/expected-state.ts'
-import { startRack, unitsOn, waitFor, waitForLeader } from '../../scenarios/rack-fixture.ts'
+} from '../../../../rack/demo/expected-state.ts'
+import { startRack, unitsOn, waitFor, waitForLeader } from '../../../scenarios/rack-fixture.ts'
 
 t.setTimeout(400_000)
 
