@@ -15,16 +15,39 @@ export interface VolumePolicy {
 }
 
 export const copiesMax = 5
-export const defaultCopyIntervalMs = 10_000
-export const defaultFailover = { afterMs: 30_000, maxLossMs: 60_000 }
+const defaults = { copies: 2, intervalMs: 10_000, afterMs: 30_000, maxLossMs: 60_000 }
 /** A failover loses the writes of one interval, of one round, and of the time until the owner is fenced. */
-export const lossMarginMs = 5000
-const timeMsMax = 7 * 24 * 3_600_000
-
-export const isPolicyTime = (ms: number): boolean => ms >= 1000 && ms <= timeMsMax
+const lossMarginMs = 5000
+const timeMsMax = 168 * 3_600_000
 
 export const defaultMaxLossMs = (intervalMs: number): number =>
-  Math.min(timeMsMax, Math.max(defaultFailover.maxLossMs, 3 * intervalMs))
+  Math.min(timeMsMax, Math.max(defaults.maxLossMs, 3 * intervalMs))
+
+export type PolicySetting = keyof typeof defaults
+
+/** Checks the settings of a unit file or a Compose file, and adds the defaults. */
+export function completePolicy(
+  given: Readonly<Record<PolicySetting, number | undefined>>,
+  failsOver: boolean,
+  refuse: (setting: PolicySetting, reason: string) => void,
+): VolumePolicy {
+  const timeOf = (setting: PolicySetting, defaultMs = defaults[setting]): number => {
+    const ms = given[setting] ?? defaultMs
+    if (ms >= 1000 && ms <= timeMsMax) return Math.round(ms)
+    refuse(setting, 'expected a time from 1s to 168h')
+    return defaultMs
+  }
+  const copies = given.copies ?? defaults.copies
+  if (!Number.isInteger(copies) || copies < 1 || copies > copiesMax)
+    refuse('copies', `expected a number from 1 to ${copiesMax}`)
+  const intervalMs = timeOf('intervalMs')
+  if (!failsOver) return { copies, intervalMs }
+  if (copies === 1) refuse('copies', 'a failover needs 2 or more')
+  const maxLossMs = timeOf('maxLossMs', defaultMaxLossMs(intervalMs))
+  if (maxLossMs < intervalMs + lossMarginMs)
+    refuse('maxLossMs', `expected at least ${lossMarginMs / 1000}s more than the copy interval`)
+  return { copies, intervalMs, failover: { afterMs: timeOf('afterMs'), maxLossMs } }
+}
 
 /** Combines the policies of volumes that stay together: the most copies, the shortest interval and the least loss. */
 export function strictestPolicy(policies: readonly VolumePolicy[]): VolumePolicy | undefined {

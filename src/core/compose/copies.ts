@@ -1,12 +1,7 @@
 /** `x-copies`, `x-copy-interval` and `x-failover` of a top-level volume give services the `Volume…=` keys of a unit file. */
 import { nearestWord } from '../../base/text/nearest.ts'
 import {
-  copiesMax,
-  defaultCopyIntervalMs,
-  defaultFailover,
-  defaultMaxLossMs,
-  isPolicyTime,
-  lossMarginMs,
+  completePolicy,
   strictestPolicy,
   type VolumePolicy,
 } from '../../base/units/volume-policy.ts'
@@ -105,38 +100,29 @@ function readRequest(project: string, key: string, declared: Field): Request | u
   if ((declared.get('driver').text() ?? 'local') !== 'local')
     return refuse('driver', 'only a volume of the driver "local" can have copies')
   if (declared.get('driver_opts').isSet)
-    return refuse(
-      'driver_opts',
-      'a volume with options is stored elsewhere, and cannot have copies',
-    )
+    return refuse('driver_opts', 'a volume with options cannot have copies')
   if (name.includes('.Node.'))
     return refuse('name', 'each machine has its own volume of this name, which cannot have copies')
   return { key, name, policy }
 }
 
 function readPolicy(declared: Field): VolumePolicy | undefined {
-  const [count, interval] = [declared.get('x-copies'), declared.get('x-copy-interval')]
+  const [copies, intervalMs] = [declared.get('x-copies'), declared.get('x-copy-interval')]
   const failover = declared.get('x-failover')
   const failsOver = failover.isMapping || failover.boolean() === true
-  if (!count.isSet && !interval.isSet && !failsOver) return undefined
-  const copies = count.count() ?? 2
-  if (copies < 1 || copies > copiesMax) count.error(`expected a number from 1 to ${copiesMax}`)
-  const intervalMs = timeOf(interval) ?? defaultCopyIntervalMs
-  if (!failsOver) return { copies, intervalMs }
-  if (copies === 1) failover.error('a failover needs x-copies of 2 or more')
-  const [after, maxLoss] = failover.isMapping
+  if (!copies.isSet && !intervalMs.isSet && !failsOver) return undefined
+  const [afterMs, maxLossMs] = failover.isMapping
     ? [failover.get('after'), failover.get('max-loss')]
     : []
   if (failover.isMapping) failover.rejectOtherKeys()
-  const afterMs = (after && timeOf(after)) ?? defaultFailover.afterMs
-  const maxLossMs = (maxLoss && timeOf(maxLoss)) ?? defaultMaxLossMs(intervalMs)
-  if (maxLossMs < intervalMs + lossMarginMs)
-    maxLoss?.error(`expected at least ${lossMarginMs / 1000}s more than x-copy-interval`)
-  return { copies, intervalMs, failover: { afterMs, maxLossMs } }
-}
-
-function timeOf(field: Field): number | undefined {
-  const ms = durationMs(field)
-  if (ms === undefined) return undefined
-  return isPolicyTime(ms) ? Math.round(ms) : field.error('expected a time from 1s to 168h')
+  return completePolicy(
+    {
+      copies: copies.count(),
+      intervalMs: durationMs(intervalMs),
+      afterMs: afterMs && durationMs(afterMs),
+      maxLossMs: maxLossMs && durationMs(maxLossMs),
+    },
+    failsOver,
+    (setting, reason) => ({ copies, intervalMs, afterMs, maxLossMs })[setting]?.error(reason),
+  )
 }

@@ -20,9 +20,13 @@ t.test('any of the keys asks for copies, and a failover implies fencing', async 
 
 t.test('a policy that cannot work is refused', async (t) => {
   t.match(read('VolumeCopies=6'), [/^4: .* from 1 to 5/])
-  t.match(read('VolumeCopyInterval=1ms'), [/from 1s to 7d/])
-  t.match(read('VolumeCopies=1\nVolumeFailoverAfter=5s'), [/^5: .* VolumeCopies=2 or more/])
-  t.match(read('VolumeFailoverMaxLoss=12s'), [/at least 5s above/])
+  t.match(read('VolumeCopyInterval=1ms'), [/from 1s to 168h/])
+  t.match(read('VolumeCopies=1\nVolumeFailoverAfter=5s'), [
+    /^4: VolumeCopies=1: a failover needs 2 or more/,
+  ])
+  t.match(read('VolumeFailoverMaxLoss=12s'), [
+    /^4: VolumeFailoverMaxLoss=12s: .* 5s more than the copy interval/,
+  ])
   t.match(read('VolumeFailoverAfter=5s\nFencing=keep'), [/expected stop/])
   t.match(read('VolumeCopies=2', '/srv:/d'), [/needs a named volume/])
   t.match(read('VolumeCopies=2\nGlobal=true'), [/^4: .* Global/])
