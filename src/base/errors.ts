@@ -302,7 +302,7 @@ export class JangadaError extends Error {
   constructor(
     code: ErrorCode,
     message: string,
-    options: { hint?: string; details?: unknown; cause?: unknown } = {},
+    options: { hint?: string | undefined; details?: unknown; cause?: unknown } = {},
   ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.code = code
@@ -323,11 +323,11 @@ export class JangadaError extends Error {
     }
   }
 
-  static fromBody(body: ErrorBody): JangadaError {
-    return new JangadaError(body.code in errorCodes ? body.code : 'JGD_INTERNAL', body.message, {
-      ...(body.hint === undefined ? {} : { hint: body.hint }),
-      ...(body.details === undefined ? {} : { details: body.details }),
-    })
+  /** A code that this release does not know becomes JGD_INTERNAL. */
+  static fromBody(body: Omit<ErrorBody, 'code'> & { readonly code: string }): JangadaError {
+    const { code, message, hint, details } = body
+    const known = code in errorCodes ? (code as ErrorCode) : 'JGD_INTERNAL'
+    return new JangadaError(known, message, { hint, details })
   }
 }
 

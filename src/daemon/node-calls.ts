@@ -47,6 +47,7 @@ import type { ApiContext } from '../node/api/context.ts'
 import { noQuorumError } from '../node/replica/errors.ts'
 import { SnapshotSaver } from '../node/replica/store/snapshot-save.ts'
 import { checker } from '../node/replica/wire-schemas.ts'
+import { checkBackups, listTimeoutMs } from '../node/backups/worker.ts'
 import { VolumeClient } from '../node/volumes/client.ts'
 import type { CallHandler, CallMethods, StreamingHandler } from '../node/wire/calls.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
@@ -170,6 +171,12 @@ export class NodeCalls {
     saveSnapshot: (signal) => this.#saveSnapshot(signal),
     transferLeader: (to) => this.#transferLeader(to),
     volumeClient: this.#volumeClient,
+    listBackups: async (machine, request) => {
+      const { forwarder } = this.#options.core()
+      return checkBackups(
+        await forwarder.call(machine, 'backup.list', request, listTimeoutMs + 10_000),
+      )
+    },
   } satisfies Partial<ApiContext>
 
   #inspect(): Promise<Inspection> {

@@ -286,7 +286,8 @@ export class RunningNode {
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeCalls, disk, metricsRegistry)
     this.#api = loadApi({
-      ...{ ...context, blobs, backups },
+      ...context,
+      blobs,
       builds: engine.builds,
       staticFiles: embeddedStaticFiles(),
       dashboard: { loadRenderer, stopSignal: this.#stopController.signal },

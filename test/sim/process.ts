@@ -594,7 +594,6 @@ export class SimulatedProcess {
       quorum: () => core.quorum(),
       logs: this.logs,
       blobs: this.blobs,
-      backups: this.#backups!,
       unitExec: () => {
         throw new Error('the simulation runs no commands')
       },

@@ -68,7 +68,7 @@ import { openApiRoute } from './openapi/openapi.ts'
 import { publicRoutes } from './status/public.ts'
 import { docsRoutes } from './static/docs.ts'
 import { compileSchema } from './validator.ts'
-import { backupRoutes } from './cluster/backups.ts'
+import { backupRoutes, backupTaskRoutes } from './cluster/backups.ts'
 
 export type { RouteGroup } from './route.ts'
 
@@ -124,6 +124,7 @@ const mainRoutes = [
   imageRoutes,
   snapshotRoutes,
   backupRoutes,
+  backupTaskRoutes,
   upgradeRoutes,
   memberRoutes,
   quorumRoutes,

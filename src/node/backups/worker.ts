@@ -23,7 +23,6 @@ import {
 import type { EnrolContext } from '../enrol/context.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallHandler, CallMethods } from '../wire/calls.ts'
-import type { Forwarder } from '../wire/forwarder.ts'
 import { backUp, verify } from './backup.ts'
 import { type Backup, Backups, backupSchema, backupsOf } from './manifests.ts'
 import { restore } from './restore.ts'
@@ -33,17 +32,14 @@ import { isTransient, type Work } from './work.ts'
 const attemptsMax = 3
 const progressEveryMs = 1000
 /** restic tries an unreachable server for a quarter of an hour, but a client waits for the list. */
-const listTimeoutMs = 60_000
+export const listTimeoutMs = 60_000
 
 const checkList = checker(Type.Object({ sealed: Type.String(), creates: Type.Boolean() }))
-const checkBackups = checker(Type.Array(backupSchema))
+export type ListRequest = ReturnType<typeof checkList>
+export const checkBackups = checker(Type.Array(backupSchema))
 
 export interface BackupWorkerOptions extends Pick<Work, 'blobs' | 'volumeClient' | 'signal'> {
-  readonly core: () => {
-    readonly store: Work['store']
-    readonly enrol: EnrolContext
-    readonly forwarder: Forwarder
-  }
+  readonly core: () => { readonly store: Work['store']; readonly enrol: EnrolContext }
   readonly openRepository: OpenRepository
   readonly clock: Clock
   readonly log: Log
@@ -65,14 +61,7 @@ export class BackupWorker {
     return { calls, streamingCalls: new Map() }
   }
 
-  /** Asks a voter for the backups in a repository, which it first creates if `creates`. Rejects like `Repository`. */
-  async listOn(machine: string, sealed: string, creates = false): Promise<Backup[]> {
-    const { forwarder } = this.#options.core()
-    const body = { sealed, creates }
-    return checkBackups(await forwarder.call(machine, 'backup.list', body, listTimeoutMs + 10_000))
-  }
-
-  async #list({ sealed, creates }: { sealed: string; creates: boolean }): Promise<Backup[]> {
+  async #list({ sealed, creates }: ListRequest): Promise<Backup[]> {
     const timeout = new AbortController()
     const timer = this.#options.clock.after(listTimeoutMs, () => timeout.abort())
     try {

@@ -3,7 +3,7 @@
  * it. This works on any trusted machine, including the one that has the data.
  */
 import * as Type from 'typebox'
-import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { count } from '../../core/records/fields.ts'
 import { volumeOperations } from '../../core/records/keyspace.ts'
 import { schemaGuard } from '../../core/records/schema-guard.ts'
@@ -58,7 +58,7 @@ export async function awaitOperation(
     signal.throwIfAborted()
     const { value } = await readOperation(store, id)
     const { phase, error } = value
-    if (error) throw JangadaError.fromBody({ ...error, code: error.code as ErrorCode })
+    if (error) throw JangadaError.fromBody(error)
     if (!holdsVolumes(phase)) return value
   }
 }
@@ -133,7 +133,7 @@ export class VolumeClient {
       await this.#stream(to, 'volume.upload', { operation: id, volume }, signal).next()
     } catch (error) {
       const { error: cause } = (await readOperation(this.#options.store(), id)).value
-      throw cause ? JangadaError.fromBody({ ...cause, code: cause.code as ErrorCode }) : error
+      throw cause ? JangadaError.fromBody(cause) : error
     } finally {
       this.#uploads.delete(key)
     }

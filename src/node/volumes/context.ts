@@ -1,7 +1,6 @@
 /** What the parts that handle a machine's volume data share. */
-import type { MachineId } from '../../base/ids.ts'
+import type { MachineId, Revision } from '../../base/ids.ts'
 import { volumeOperations, volumeSets } from '../../core/records/keyspace.ts'
-import type { Revision } from '../../base/ids.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { VolumeStore } from '../../ports/engine/volume-store.ts'

@@ -59,12 +59,10 @@ export interface VolumeRecords {
 export async function readVolumeRecords(store: RecordReader): Promise<VolumeRecords> {
   const { revision: at } = await store.range({ key: keyspace.volumes.prefix }, 'local')
   return {
-    volumes: await listRecords<VolumeRecord>(store, keyspace.volumes, 'local', { at }),
-    sets: await listRecords<VolumeSet>(store, keyspace.volumeSets, 'local', { at }),
-    operations: await listRecords<VolumeOperation>(store, keyspace.volumeOperations, 'local', {
-      at,
-    }),
-    reports: await listRecords<VolumeStoreReport>(store, keyspace.volumeStores, 'local', { at }),
+    volumes: await listRecords(store, keyspace.volumes, 'local', { at }),
+    sets: await listRecords(store, keyspace.volumeSets, 'local', { at }),
+    operations: await listRecords(store, keyspace.volumeOperations, 'local', { at }),
+    reports: await listRecords(store, keyspace.volumeStores, 'local', { at }),
   }
 }
 
@@ -153,12 +151,9 @@ export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clo
   const { store, clock } = context
   const cluster = await readClusterWithFiles(context, 'linearizable')
   const records = await readVolumeRecords(store)
+  const schedules = await listRecords(store, keyspace.schedules, 'local')
   const bundles = await new TimeSlices(clock).runToEnd(
-    bundlesOf(
-      cluster.units.values(),
-      records.sets,
-      await listRecords(store, keyspace.schedules, 'local'),
-    ),
+    bundlesOf(cluster.units.values(), records.sets, schedules),
   )
   const machine = (id: string) => cluster.machines.get(id)
   return { cluster, model: new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs() }) }

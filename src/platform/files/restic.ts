@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises'
 import { type ErrorCode, JangadaError } from '../../base/errors.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import type { OpenRepository, RepositoryAccess } from '../../ports/files/repository.ts'
-import { hasProgram } from '../commands.ts'
+import { requireProgram } from '../volumes/scripts.ts'
 
 const stderrCharactersMax = 16_384
 /** After SIGINT, restic has this long to remove its lock. */
@@ -44,22 +44,18 @@ export const resticRepository =
         }))
       },
       write: async (file, { host, tags }, content) => {
-        const isWhole = content instanceof Uint8Array
-        const source = isWhole ? [file] : ['--stdin', `--stdin-filename=${file}`]
         const args = [
           'backup',
           '--force',
           '--json',
           '--quiet',
-          '--host',
-          host,
-          '--tag',
-          tags.join(),
+          `--host=${host}`,
+          `--tag=${tags.join()}`,
         ]
-        const output = stream(
-          [...args, ...source],
-          isWhole ? { file, content } : { stdin: content },
-        )
+        const output =
+          content instanceof Uint8Array
+            ? stream([...args, file], { file, content })
+            : stream([...args, '--stdin', `--stdin-filename=${file}`], { stdin: content })
         const [, id] = /"snapshot_id":"(\w{8})/.exec(await text(output)) ?? []
         if (id !== undefined) return id
         throw new JangadaError('JGD_BACKUP_TARGET', `restic has not stored ${file}`)
@@ -82,7 +78,8 @@ interface Call extends ResticDirectories {
 /** Yields the standard output, and ends without an error only if restic has succeeded and has got all of `input`. */
 async function* runRestic(call: Call, args: readonly string[], input: Input = {}): Bytes {
   const { access, signal } = call
-  await requirePrograms(access)
+  await requireProgram('restic', 'restic')
+  if (access.ssh) await requireProgram('ssh', 'openssh-client')
   const cwd = await mkdtemp(path.join(call.secrets, 'restic-'))
   try {
     const { options, env } = await connectionOf(access, cwd)
@@ -113,15 +110,6 @@ async function* runRestic(call: Call, args: readonly string[], input: Input = {}
     }
   } finally {
     await rm(cwd, { recursive: true, force: true })
-  }
-}
-
-async function requirePrograms({ ssh }: RepositoryAccess): Promise<void> {
-  const needed = { restic: 'restic', ...(ssh && { ssh: 'openssh-client' }) }
-  for (const [program, name] of Object.entries(needed)) {
-    if (await hasProgram(program)) continue
-    const hint = `on each voter: apt install ${name}`
-    throw new JangadaError('JGD_TOOL_MISSING', `backups need the program ${program}`, { hint })
   }
 }
 

@@ -160,6 +160,7 @@ export async function makeNode(
       store: () => store,
       connect: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'this test has one node')),
     }),
+    listBackups: async () => [],
     readBoots: async () => ({ wallMs: 0, boots: [] }),
     sendWakeOnLanFrom: async () => [],
     autoscalers: {

@@ -4,6 +4,7 @@ import { toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { globMatcher } from '../../../base/text/glob.ts'
 import { backupTargets, backupTasks, machines } from '../../../core/records/keyspace.ts'
+import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import * as schemas from '../../../core/records/schemas/backup.ts'
 import { isChosen } from '../../backups/backup.ts'
 import { backupSchema } from '../../backups/manifests.ts'
@@ -79,18 +80,10 @@ const addedSchema = namedSchema('AddedBackupTarget', 'What a backup to the targe
 })
 export type AddedBackupTarget = Shape<typeof addedSchema>
 
-const targetRow = ({ url, machine, settings, dueMs, success, failure }: schemas.BackupTarget) => ({
-  ...{ url, settings, dueMs, ...(machine && { machine }) },
-  ...{ ...(success && { success }), ...(failure && { failure }) },
-})
-const taskRow = ({ v: _v, sealed: _sealed, ...row }: schemas.BackupTask): BackupTaskRow => row
+const backupsSchema = namedSchema('Backups', 'Of any cluster.', { backups: list(backupSchema) })
+const taskBody = Type.Object({ source: sourceSchema, request: schemas.backupRequestSchema })
 
 export const backupRoutes = (context: ApiContext): Route[] => [
-  ...targetRoutes(context),
-  ...taskRoutes(context),
-]
-
-const targetRoutes = (context: ApiContext): Route[] => [
   route({
     ...{ method: 'GET', url: '/v1/backup', access: 'admin' },
     schema: {
@@ -109,7 +102,7 @@ const targetRoutes = (context: ApiContext): Route[] => [
       responses: { 200: addedSchema },
     },
     handler: async ({ body: { source, settings } }) => ({
-      target: targetRow(await addTarget(context, source, settings)),
+      target: withKnownFields(targetSchema, await addTarget(context, source, settings)),
       ...(await planBackup(context, settings)),
     }),
   }),
@@ -129,48 +122,26 @@ const targetRoutes = (context: ApiContext): Route[] => [
       operationId: 'listBackups',
       summary: 'Lists the backups in a repository, the newest first',
       body: Type.Object({ source: sourceSchema }),
-      responses: {
-        200: namedSchema('Backups', 'Of any cluster.', { backups: list(backupSchema) }),
-      },
+      responses: { 200: backupsSchema },
     },
     handler: async ({ body }) => {
-      const { sealed, voters } = await resolve(context, body.source)
-      return { backups: await workerOf(context).listOn(voters[0] ?? '', sealed) }
+      const { place, voters } = await resolve(context, body.source)
+      const request = { sealed: place.sealed, creates: false }
+      return { backups: await context.listBackups(voters[0] ?? '', request) }
     },
   }),
 ]
 
-const taskRoutes = (context: ApiContext, { store } = context): Route[] => [
+export const backupTaskRoutes = (context: ApiContext): Route[] => [
   route({
     ...{ method: 'POST', url: '/v1/backup/task', access: 'admin' },
     schema: {
       operationId: 'startBackupTask',
       summary: 'Begins to make, verify or restore a backup',
-      body: Type.Object({ source: sourceSchema, request: schemas.backupRequestSchema }),
+      body: taskBody,
       responses: { 200: taskSchema },
     },
-    handler: ({ body: { source, request } }) =>
-      commitAndAwaitApplied(store, async () => {
-        const { kind, project, volume } = request
-        if (project !== undefined && volume !== undefined)
-          throw badRequest('give either a project or a volume')
-        const { url, sealed, machine, guard } = await resolve(
-          context,
-          kind === 'backup' ? { url: source.url } : source,
-        )
-        const known = Object.keys(schemas.backupRequestSchema.properties)
-        const asked = Object.entries(request).filter(([name]) => known.includes(name))
-        const fields = {
-          ...Object.fromEntries(asked),
-          kind,
-          url,
-          sealed,
-          ...(machine && { machine }),
-        }
-        const last = await readRecord(store, backupTasks, 'current')
-        const { value, compare, then } = tasks.decideBegin(context, last, fields)
-        return { value: taskRow(value), compare: [...compare, guard], then }
-      }),
+    handler: async ({ body }) => withKnownFields(taskSchema, await startTask(context, body)),
   }),
   route({
     ...{ method: 'DELETE', url: '/v1/backup/task', access: 'admin' },
@@ -179,28 +150,37 @@ const taskRoutes = (context: ApiContext, { store } = context): Route[] => [
       summary: 'Cancels the task that runs',
       responses: { 200: statusSchema },
     },
-    handler: async () => {
-      await commitAndAwaitApplied(store, async () => {
-        const last = await readRecord(store, backupTasks, 'current')
-        if (last?.value.sealed !== undefined) return tasks.decideEnd(context, last, tasks.cancelled)
-        throw new JangadaError('JGD_NOT_FOUND', 'no backup, verification or restore is running')
-      })
-      return readStatus(context)
-    },
+    handler: () => cancelTask(context).then(() => readStatus(context)),
   }),
 ]
 
 async function readStatus({ store }: ApiContext) {
-  const targets = await listRecords(store, backupTargets, 'linearizable')
-  const last = await readRecord(store, backupTasks, 'current')
-  const rows = targets.map(({ value }) => targetRow(value))
-  return { targets: rows, ...(last && { task: taskRow(last.value) }) }
+  const targets = (await listRecords(store, backupTargets, 'linearizable')).map(
+    (each) => each.value,
+  )
+  const task = (await readRecord(store, backupTasks, 'current'))?.value
+  return withKnownFields(statusSchema, { targets, ...(task && { task }) })
 }
 
-function workerOf({ backups }: ApiContext) {
-  if (backups !== undefined) return backups
-  throw new JangadaError('JGD_NOT_FOUND', 'this node cannot make backups')
-}
+const startTask = (context: ApiContext, body: Type.Static<typeof taskBody>) =>
+  commitAndAwaitApplied(context.store, async () => {
+    const { source, request } = withKnownFields(taskBody, body)
+    if (request.project !== undefined && request.volume !== undefined)
+      throw badRequest('give either a project or a volume')
+    // Backups go only to the cluster's own targets.
+    const from = request.kind === 'backup' ? { url: source.url } : source
+    const { place, guard } = await resolve(context, from)
+    const last = await readRecord(context.store, backupTasks, 'current')
+    const begin = tasks.decideBegin(context, last, { ...request, ...place })
+    return { ...begin, compare: [...begin.compare, guard] }
+  })
+
+const cancelTask = (context: ApiContext): Promise<void> =>
+  commitAndAwaitApplied(context.store, async () => {
+    const last = await readRecord(context.store, backupTasks, 'current')
+    if (last && !last.value.endedMs) return tasks.decideEnd(context, last, tasks.cancelled)
+    throw new JangadaError('JGD_NOT_FOUND', 'no backup, verification or restore is running')
+  })
 
 async function requireTarget({ store }: ApiContext, url: string) {
   const found = await readRecord(store, backupTargets, tasks.targetKeyOf(url))
@@ -236,7 +216,8 @@ async function resolve(context: ApiContext, source: BackupSource) {
   const { sealed, machine } =
     passphrase === undefined ? (await requireTarget(context, url)).value : await given()
   const voters = (await tasks.readyVoters(store)).filter((id) => id === (machine ?? id))
-  if (voters.length > 0) return { url, sealed, machine, voters, guard: unchanged(ca.key, ca) }
+  const place = { url, sealed, ...(machine && { machine }) }
+  if (voters.length > 0) return { place, voters, guard: unchanged(ca.key, ca) }
   const name = records.machines.get(machine ?? '')?.name ?? 'its machine'
   const hint = 'only voters may see the passphrase; "jangada cluster quorum" lists them'
   throw new JangadaError('JGD_BACKUP_TARGET', `${name} is not a ready voter`, { hint })
@@ -244,15 +225,13 @@ async function resolve(context: ApiContext, source: BackupSource) {
 
 /** Every voter that may get a task must be able to open the repository. It is created only if none finds another fault. */
 async function checkRepository(context: ApiContext, source: BackupSource): Promise<void> {
-  const { sealed, voters } = await resolve(context, source)
+  const { place, voters } = await resolve(context, source)
   const listOn = async (id: string, creates = false) => {
     const name = (await readRecord(context.store, machines, id))?.value.name
-    return workerOf(context)
-      .listOn(id, sealed, creates)
-      .catch((error: unknown) => {
-        if (!isJangadaError(error)) throw error
-        throw JangadaError.fromBody({ ...error.toBody(), message: `on ${name}, ${error.message}` })
-      })
+    return context.listBackups(id, { sealed: place.sealed, creates }).catch((error: unknown) => {
+      if (!isJangadaError(error)) throw error
+      throw JangadaError.fromBody({ ...error.toBody(), message: `on ${name}, ${error.message}` })
+    })
   }
   const results = await Promise.allSettled(voters.map((id) => listOn(id)))
   const errors = results.flatMap((each): unknown[] => ('reason' in each ? [each.reason] : []))
@@ -264,32 +243,25 @@ async function checkRepository(context: ApiContext, source: BackupSource): Promi
   await Promise.all(voters.slice(1).map((id) => listOn(id)))
 }
 
-async function addTarget(
-  context: ApiContext,
-  source: BackupSource,
-  { cron, timeZone, keep, volumes, excluded }: schemas.BackupSettings,
-): Promise<schemas.BackupTarget> {
+async function addTarget(context: ApiContext, source: BackupSource, given: schemas.BackupSettings) {
   const { store, clock } = context
-  const [settings, key] = [
-    { cron, timeZone, keep, volumes, excluded },
-    tasks.targetKeyOf(source.url),
-  ]
-  const wrong = [...volumes, ...excluded].find((each) => globMatcher(each) === undefined)
+  const settings = withKnownFields(schemas.backupSettingsSchema, given)
+  const wrong = [...given.volumes, ...given.excluded].find((each) => !globMatcher(each))
   if (wrong !== undefined) throw badRequest(`${wrong} is not a pattern such as shop_*`)
   const decide = async () => {
-    const { url, sealed, machine, guard } = await resolve(context, source)
+    const { place, guard } = await resolve(context, source)
     const all = await listRecords(store, backupTargets, 'local')
-    const found = all.find(({ value }) => value.url === url)
+    const found = all.find(({ value }) => value.url === source.url)
     if (found === undefined && all.length >= schemas.backupTargetsMax)
       throw new JangadaError('JGD_TOO_MANY', `the limit is ${schemas.backupTargetsMax} targets`)
     const { success, failure } = found?.value ?? {}
     const activeSinceMs = clock.wallMs()
     const value: schemas.BackupTarget = {
-      ...{ v: 1, url, sealed, settings, activeSinceMs, handledRanges: [] },
-      ...{ ...(machine && { machine }), ...(success && { success }), ...(failure && { failure }) },
+      ...{ v: 1, ...place, settings, activeSinceMs, handledRanges: [] },
+      ...{ ...(success && { success }), ...(failure && { failure }) },
       dueMs: await requireNextRun(settings, activeSinceMs),
     }
-    const message = `backups go to ${url}`
+    const [key, message] = [tasks.targetKeyOf(source.url), `backups go to ${source.url}`]
     const event = putEvent(context, { kind: 'backup.target-changed', severity: 'info', message })
     const compare = [guard, unchanged(backupTargets.key(key), found)]
     return { value, compare, then: [backupTargets.put(value, key), event] }

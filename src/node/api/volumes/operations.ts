@@ -1,6 +1,7 @@
 /** Moves, fails over, exports and imports volumes. A client begins an operation, and the leader carries it on. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { machines, projects, volumeStores } from '../../../core/records/keyspace.ts'
+import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { type VolumeOperation, volumeNamePattern } from '../../../core/records/schemas/volume.ts'
 import { coversResourceName, noAccessProblem } from '../../../core/trust/token-limits.ts'
@@ -75,7 +76,7 @@ export const volumeOperationRoutes = (context: ApiContext): Route[] => [
       responses,
     },
     handler: async (request) => {
-      const { row } = await find(context, request, 'operation')
+      const { row } = await find(context, request)
       await cancelOperation(context.store, row.id)
       return row
     },
@@ -135,44 +136,31 @@ export function operationRow(
   { machine, report }: Pick<Machines, 'machine' | 'report'>,
   redact: (text: string) => string,
 ): VolumeOperationRow {
-  const { id, kind, phase, volumes, from, to, startedMs, stoppedMs, resumedMs } = operation
+  const { id, phase, from, to } = operation
   const step = report(to)?.steps.find((each) => each.operation === id && each.phase === phase)
-  const { isAutomatic, loss, error = step?.error } = operation
-  return {
-    ...{ id, kind, phase, volumes, startedMs, bytes: step?.bytes ?? 0 },
+  const error = operation.error ?? step?.error
+  return withKnownFields(volumeOperationRowSchema, {
+    ...{ bytes: 0, ...step, ...operation },
     ...{ from: machine(from)?.name ?? from, to: machine(to)?.name ?? to },
-    ...(step?.totalBytes !== undefined && { totalBytes: step.totalBytes }),
-    ...(stoppedMs !== undefined && { stoppedMs }),
-    ...(resumedMs !== undefined && { resumedMs }),
-    ...(isAutomatic && { isAutomatic }),
-    ...(loss && { loss }),
     ...(error && { error: { ...error, message: redact(error.message) } }),
-  }
+  })
 }
 
-/** Without `kind`, the caller only looks. It does so several times a second, so the cluster is not read for that. */
-async function find(
-  context: ApiContext,
-  { params, caller }: OperationCall,
-  kind?: 'export' | 'import' | 'operation',
-) {
-  const [{ store }, permissions] = [context, permissionsOf(caller)]
-  if (kind !== undefined && permissions.limits) await readCovered(context, permissions, params.name)
-  const { value: operation } = await readOperation(store, params.id)
+/** A client asks several times a second, so the whole cluster is read only for a limited token. */
+async function find(context: ApiContext, { params, caller }: OperationCall, kind?: string) {
+  const [{ store }, { name, id }, permissions] = [context, params, permissionsOf(caller)]
+  const covered = permissions.limits && (await readCovered(context, permissions, name))
+  const { value: operation } = await readOperation(store, id)
   const [from, to] = await Promise.all(
-    [operation.from, operation.to].map((id) => readLocalRecord(store, machines, id)),
+    [operation.from, operation.to].map((each) => readLocalRecord(store, machines, each)),
   )
-  requireCovered(permissions, params.name, operation.volumes, [from?.value, to?.value])
-  const isOtherKind = (kind === 'export' || kind === 'import') && operation.kind !== kind
-  if (isOtherKind || !operation.volumes.includes(params.name))
-    throw new JangadaError(
-      'JGD_NOT_FOUND',
-      `volume ${params.name} has no such ${kind ?? 'operation'}`,
-    )
+  requireCovered(permissions, name, operation.volumes, [from?.value, to?.value])
+  if (operation.kind !== (kind ?? operation.kind) || !operation.volumes.includes(name))
+    throw new JangadaError('JGD_NOT_FOUND', `volume ${name} has no such ${kind ?? 'operation'}`)
   const report = (await readLocalRecord(store, volumeStores, operation.to))?.value
-  const machine = (id: string) => (id === operation.to ? to : from)?.value
-  // The errors of machines name no units, except for the container that blocks the caller's own volume.
-  return { operation, row: operationRow(operation, { machine, report: () => report }, String) }
+  const machine = (each: string) => (each === operation.to ? to : from)?.value
+  const redact = covered?.redactOthers ?? String
+  return { operation, row: operationRow(operation, { machine, report: () => report }, redact) }
 }
 
 /** An operation stops, copies or moves everything that stays with the volume, so the caller needs access to all of it. */
@@ -224,11 +212,8 @@ async function decide(context: ApiContext, volume: string, query: OperationQuery
   if (kind === 'import') requireMayImport(permissions)
   if (!volumeNamePattern.test(volume))
     throw badRequest(`${volume} is not the name of a volume`, 'host paths cannot be copied')
-  const { cluster, model, situation, visible, redactOthers } = await readCovered(
-    context,
-    permissions,
-    volume,
-  )
+  const covered = await readCovered(context, permissions, volume)
+  const { cluster, model, situation, visible, redactOthers } = covered
   const to = machine === undefined ? undefined : findMachine(visible, machine).id
   const request: OperationRequest =
     kind === 'import'

@@ -1,6 +1,10 @@
 /** The API's responses about the copies of volumes, and the operations on them. */
 import * as Type from 'typebox'
-import { volumeOperationSchema } from '../../../core/records/schemas/volume.ts'
+import {
+  volumeOperationSchema,
+  volumeSetSchema,
+  volumeStoreSchema,
+} from '../../../core/records/schemas/volume.ts'
 import { boolean, fieldsOf, integer, list, namedSchema, number } from '../fields.ts'
 import { oneOf, string, strings, time } from '../fields.ts'
 import type { Shape } from '../responses.ts'
@@ -37,13 +41,12 @@ export const volumePlanSchema = namedSchema('VolumePlan', 'What an operation wou
 export type VolumePlan = Shape<typeof volumePlanSchema>
 
 export const volumeCopiesSchema = namedSchema('VolumeCopies', 'The copies of a pooled volume.', {
-  volumes: strings('The volumes that are copied together.'),
-  policy: Type.Object({
-    copies: integer('The number of machines that should hold the data, with the owner.'),
-    intervalMs: number('The time between two rounds of copying.'),
-    failover: Optional(Type.Object({ afterMs: number(), maxLossMs: number() })),
+  ...fieldsOf(volumeSetSchema, {
+    volumes: 'The volumes that are copied together.',
+    policy:
+      '`copies` counts the owner too. `intervalMs` is the time between two rounds of copying.',
+    shortage: 'Why there are fewer standbys than the policy asks for.',
   }),
-  shortage: Optional(string('Why there are fewer standbys than the policy asks for.')),
   standbys: list(
     Type.Object({
       ...machine,
@@ -58,12 +61,11 @@ export const volumeCopiesSchema = namedSchema('VolumeCopies', 'The copies of a p
 
 export const volumeStoreRowSchema = namedSchema('VolumeStore', 'The data on one machine.', {
   ...machine,
-  pool: Optional(Type.Object({ usedBytes: integer(), freeBytes: integer() })),
-  poolProblem: Optional(string('Why the machine cannot use a pool.')),
-  aside: list(
-    Type.Object({ path: string(), volumes: list(string()) }),
-    'Old data that was set aside. Each directory has a subdirectory for each volume.',
-  ),
+  ...fieldsOf(volumeStoreSchema, {
+    pool: 'The space in its pool.',
+    poolProblem: 'Why the machine cannot use a pool.',
+    aside: 'Old data that was set aside. Each directory has a subdirectory for each volume.',
+  }),
 })
 
 export const operationQuery = Type.Object({

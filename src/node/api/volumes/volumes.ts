@@ -30,7 +30,9 @@ import type { VolumeOperation } from '../../../core/records/schemas/volume.ts'
 import { copiesOf } from '../../../core/volumes/copies.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
 import { readVolumeRecords, VolumeModel, type VolumeRecords } from '../../volumes/operations.ts'
+import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { operationRow } from './operations.ts'
+import { volumeStoreRowSchema } from './response-schemas.ts'
 
 const forgetQuery = Type.Object({
   machine: Type.Optional(
@@ -83,10 +85,8 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
   const machine = (id: string) => all.machines.get(id)
   const model = new VolumeModel(records, new Map(), { machine, nowMs: context.clock.wallMs() })
   const unitsByVolume = mapUnitsByVolume(visible)
-  const [names, operations] = [
-    new Set(visible.volumes.map(({ name }) => name)),
-    latestOperations(records),
-  ]
+  const names = new Set(visible.volumes.map(({ name }) => name))
+  const operations = latestOperations(records)
   const own = (some: readonly string[]) => some.filter((name) => names.has(name))
   const rows = visible.volumes.map((record): VolumeRow => {
     const set = model.situationOf(record.name).sets.find(({ owner }) => owner === record.machine)
@@ -104,9 +104,8 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
     }
   })
   const stores = (permissions.limits === undefined ? records.reports : []).map(({ value }) => {
-    const { machine: id, pool, poolProblem, aside } = value
-    const known = { ...(pool && { pool }), ...(poolProblem !== undefined && { poolProblem }) }
-    return { machine: id, machineName: machine(id)?.name ?? id, aside, ...known }
+    const machineName = machine(value.machine)?.name ?? value.machine
+    return withKnownFields(volumeStoreRowSchema, { ...value, machineName })
   })
   return { rows, stores }
 }
@@ -189,22 +188,19 @@ async function decideForget(
   const records = await readClusterWithFiles(context, 'linearizable')
   const all = await readRows(context, records, permissions)
   const rows = all.rows.filter((each) => each.name === name)
-  if (rows.length === 0) {
-    throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`, {
-      hint: 'jangada volumes',
-    })
-  }
+  const [first] = rows
+  const hint = 'jangada volumes'
+  if (first === undefined)
+    throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`, { hint })
   if (machine === undefined && rows.length > 1) {
     throw new JangadaError('JGD_CONFLICT', `${name} is on more than one machine`, {
       hint: 'choose a machine: --machine MACHINE',
     })
   }
   const identify = (row: VolumeRow) => ({ id: row.machine, name: row.machineName ?? '' })
-  const texts = { noMatch: `volume ${name} is not on machine ${machine}`, hint: 'jangada volumes' }
+  const texts = { noMatch: `volume ${name} is not on machine ${machine}`, hint }
   const allIds = [...records.machines.keys()]
-  const row =
-    machine === undefined ? rows[0] : findByIdOrName(rows, machine, identify, texts, allIds)
-  if (row === undefined) throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`)
+  const row = machine === undefined ? first : findByIdOrName(rows, machine, identify, texts, allIds)
   requireMayForget(records, row, force)
   const stored = await readRecord(context.store, volumes, row.machine, name)
   const machineName = row.machineName ?? row.machine

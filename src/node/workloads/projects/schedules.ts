@@ -56,12 +56,9 @@ export async function decideSchedules(
     const found = await readSchedule(context.store, scheduleOfService(project, service.name))
     const fields = await scheduleOf(context, project, service, found).catch((error: unknown) => {
       if (!isJangadaError(error) || error.details !== undefined) throw error
-      const { code, hint } = error
       const reason = `services.${service.name}.x-schedule: ${error.message}`
-      throw new JangadaError(code, reason, {
-        ...(hint && { hint }),
-        details: { service: service.name, reason },
-      })
+      const details = { service: service.name, reason }
+      throw new JangadaError(error.code, reason, { hint: error.hint, details })
     })
     const decision = decidePut(context, fields, found, service.isPaused)
     if (!sameJson(decision.value, found?.schedule.value)) decisions.push(decision)
@@ -83,13 +80,9 @@ async function scheduleOf(
       hint: 'shorten the name of the service',
     })
   if (before !== undefined && before.project !== project)
-    throw new JangadaError(
-      'JGD_CONFLICT',
-      `the schedule ${name} exists, and does not belong to the project`,
-      {
-        hint: `rename the service, or run "jangada job schedule rm ${name}"`,
-      },
-    )
+    throw new JangadaError('JGD_CONFLICT', `the schedule ${name} does not belong to the project`, {
+      hint: `rename the service, or run "jangada job schedule rm ${name}"`,
+    })
   const settings = withScheduleDefaults(schedule)
   const job = scheduledJobName(name, await requireNextRun(settings, context.clock.wallMs()))
   const { attempts = jobDefaults.attempts, timeoutMs } = schedule

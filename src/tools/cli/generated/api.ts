@@ -4460,19 +4460,29 @@ export interface VersionResponse {
 
 /** The copies of a pooled volume. */
 export interface VolumeCopies {
-  /** The volumes that are copied together. */
+  /**
+   * The volumes that are copied together.
+   * @maxItems 48
+   * @minItems 1
+   */
   volumes: readonly string[]
+  /** `copies` counts the owner too. `intervalMs` is the time between two rounds of copying. */
   policy: {
-    /** The number of machines that should hold the data, with the owner. */
+    /** @min 0 */
     copies: number
-    /** The time between two rounds of copying. */
+    /** @min 0 */
     intervalMs: number
     failover?: {
+      /** @min 0 */
       afterMs: number
+      /** @min 0 */
       maxLossMs: number
     }
   }
-  /** Why there are fewer standbys than the policy asks for. */
+  /**
+   * Why there are fewer standbys than the policy asks for.
+   * @maxLength 1024
+   */
   shortage?: string
   /** The newest copy comes first. */
   standbys: readonly {
@@ -4609,15 +4619,26 @@ export interface VolumeStore {
   machine: string
   /** Its name. */
   machineName: string
+  /** The space in its pool. */
   pool?: {
+    /** @min 0 */
     usedBytes: number
+    /** @min 0 */
     freeBytes: number
   }
-  /** Why the machine cannot use a pool. */
+  /**
+   * Why the machine cannot use a pool.
+   * @maxLength 1024
+   */
   poolProblem?: string
-  /** Old data that was set aside. Each directory has a subdirectory for each volume. */
+  /**
+   * Old data that was set aside. Each directory has a subdirectory for each volume.
+   * @maxItems 128
+   */
   aside: readonly {
+    /** @maxLength 1024 */
     path: string
+    /** @maxItems 48 */
     volumes: readonly string[]
   }[]
 }
