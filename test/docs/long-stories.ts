@@ -327,7 +327,6 @@ const backup: readonly Story[] = [
       },
       'jangada backup restore --volume': {
         before: 'eventually jangada exec shop-db@1 -- rm /db/saved',
-        answers: { '[y/N]': 'y' },
         after: 'eventually jangada exec shop-db@1 -- ls /db/saved',
       },
       'jangada backup restore /': {

@@ -2,7 +2,7 @@
  * The API client that the commands use. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
-import { type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/response-schemas.ts'
 import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/network/http-client.ts'
 import type { GlobalArguments } from './command.ts'
@@ -25,6 +25,28 @@ const outageCodes = new Set([
 /** Whether the same request may succeed after an election, or after the node has restarted. */
 export const isOutage = (error: unknown): boolean =>
   isJangadaError(error) && outageCodes.has(error.code)
+
+const outagePauseMs = 1000
+/** The longest outage to wait for: enough for a reboot of the node's machine. */
+export const outageMsMax = 300_000
+
+/** Repeats a read during an outage, until `givesUp`. The cluster carries on without the command. */
+export async function despiteOutage<T>(
+  { environment }: Pick<GlobalArguments, 'environment'>,
+  read: () => Promise<T>,
+  givesUp = (outageMs: number) => outageMs > outageMsMax,
+): Promise<T> {
+  const { signal, monotonicMs, stderr, sleep } = environment
+  for (let isFirst = true, sinceMs = monotonicMs(); ; isFirst = false) {
+    try {
+      return await read()
+    } catch (error) {
+      if (!isOutage(error) || signal.aborted || givesUp(monotonicMs() - sinceMs)) throw error
+      if (isFirst) stderr(`warning: ${describeError(error)}. Still waiting\n`)
+    }
+    await sleep(outagePauseMs)
+  }
+}
 
 export class NodeClient extends Operations {
   readonly #open: () => Promise<HttpClient>

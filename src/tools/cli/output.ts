@@ -8,11 +8,21 @@ import { areShortIdsDistinct } from '../../core/trust/machine-id.ts'
 import type { Colour, Span } from './colour.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import type { tableOptions } from './options.ts'
-import type { CommandOutput } from './output-filter.ts'
+import type { CommandOutput, Line } from './output-filter.ts'
 
 export function printJson({ printText }: CommandOutput, value: unknown): void {
   // The escapes are valid JSON, so a program that parses the output gets the same values.
   printText(`${escapeTerminalControls(JSON.stringify(value, undefined, 2))}\n`)
+}
+
+/** Prints `value` with `--json`, and otherwise `lines`. */
+export function printResult(
+  { environment, json }: Pick<GlobalArguments, 'environment' | 'json'>,
+  value: unknown,
+  lines: string | readonly Line[],
+): void {
+  if (json) printJson(environment, value)
+  else environment.printLines(lines)
 }
 
 export interface Column<Row> {

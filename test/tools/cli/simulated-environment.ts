@@ -1,10 +1,13 @@
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { ApiClient } from '../../../src/node/api/route.ts'
-import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import type { CliEnvironment, OfflineAccess } from '../../../src/tools/cli/environment.ts'
+import { runCli } from '../../../src/tools/cli/main.ts'
+import { saveFile } from '../../../src/tools/offline/save.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { settled } from '../../sim/helpers/volume-helpers.ts'
 import { callApi } from '../../support/call-api.ts'
+import { testEnvironment } from './fixture.ts'
 
 /** Commands talk to one machine, by default to the first and as root, and use the clock of the simulation. */
 export const simulatedEnvironment = (
@@ -40,3 +43,36 @@ export const simulatedEnvironment = (
     },
   }),
 })
+
+/** After a command's first change, the node misses three requests for these paths. */
+export function withOutage(cluster: SimulatedCluster, paths: RegExp): Partial<CliEnvironment> {
+  const node = simulatedEnvironment(cluster).openNode!({ kind: 'socket', path: '' })
+  let left = 0
+  const request: typeof node.request = async (each) => {
+    if (each.method !== 'GET') left = 3
+    else if (paths.test(each.path) && left-- > 0)
+      throw new JangadaError('JGD_UNREACHABLE', 'the node is restarting')
+    return node.request(each)
+  }
+  return { openNode: () => ({ request }) }
+}
+
+/** Runs a command line whose words have no spaces. */
+export async function jangada(
+  cluster: SimulatedCluster,
+  line: string,
+  more: Partial<CliEnvironment> = {},
+) {
+  let [out, err] = ['', '']
+  const code = await runCli(line.split(' '), {
+    ...testEnvironment('/nowhere/socket', new Map()),
+    ...simulatedEnvironment(cluster),
+    stdout: (text) => void (out += text),
+    stderr: (text) => void (err += text),
+    stdoutBytes: async (bytes) => void (out += fromUtf8(bytes)),
+    stderrBytes: async () => undefined,
+    offline: async () => ({ saveFile }) as OfflineAccess,
+    ...more,
+  })
+  return { code, out, err }
+}

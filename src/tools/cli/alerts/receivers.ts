@@ -7,7 +7,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { choice, text, repeatableText, word } from '../options.ts'
-import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
 
 const namePositional = word('Name of the receiver')
 
@@ -50,7 +50,7 @@ const add = defineCommand({
           'from standard input. The cluster stores them encrypted and never shows them.',
       ),
   handler: async (args) => {
-    const { environment, json, name, type, setExitCode } = args
+    const { name, type, setExitCode } = args
     requireName(name)
     const settings = await (type === 'email' ? emailSettings(args) : webhookSettings(args, type))
     if (settings === undefined) {
@@ -58,12 +58,10 @@ const add = defineCommand({
       return
     }
     const response = await openNode(args).setReceiver(name, settings)
-    if (json) printJson(environment, response)
-    else
-      environment.printLines([
-        `Receiver ${name} gets all alerts from now on`,
-        `next: jangada alert receiver test ${name}`,
-      ])
+    printResult(args, response, [
+      `Receiver ${name} gets all alerts from now on`,
+      `next: jangada alert receiver test ${name}`,
+    ])
   },
 })
 
@@ -126,10 +124,9 @@ const rm = defineCommand({
   builder: (yargs) =>
     yargs.positional('name', namePositional).example('$0 alert receiver rm chat', ''),
   handler: async (args) => {
-    const { environment, json, name } = args
+    const { name } = args
     const response = await openNode(args).deleteReceiver(requireName(name))
-    if (json) printJson(environment, response)
-    else environment.printLines(`Receiver ${name} removed\n`)
+    printResult(args, response, `Receiver ${name} removed\n`)
   },
 })
 
@@ -139,7 +136,7 @@ const test = defineCommand({
   builder: (yargs) =>
     yargs.positional('name', namePositional).example('$0 alert receiver test chat', ''),
   handler: async (args) => {
-    const { environment, json, name } = args
+    const { name } = args
     const response = await openNode(args).testReceiver(requireName(name))
     if (response.failure !== null) {
       throw new JangadaError(
@@ -150,8 +147,7 @@ const test = defineCommand({
         },
       )
     }
-    if (json) printJson(environment, response)
-    else environment.printLines(`Receiver ${name} has accepted a test alert and its resolution\n`)
+    printResult(args, response, `Receiver ${name} has accepted a test alert and its resolution\n`)
   },
 })
 

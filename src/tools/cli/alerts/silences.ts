@@ -5,7 +5,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { completes, duration, tableOptions, text, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { translateShortNames } from '../units/unit-names.ts'
 
 const shortIdOf = ({ id }: SilenceRow): string => id.slice(0, shortIdDigits)
@@ -35,7 +35,7 @@ const add = defineCommand({
       ])
       .epilogue('An alert that still fires when the silence ends is sent then.'),
   handler: async (args) => {
-    const { environment, json, rule, machine, project, reason } = args
+    const { rule, machine, project, reason } = args
     const node = openNode(args)
     const [unit] = await translateShortNames(node, [args.unit ?? []].flat(), 'template')
     const silence = await node.addSilence({
@@ -45,12 +45,10 @@ const add = defineCommand({
       ...(project !== undefined && { project }),
       ...(unit !== undefined && { unit }),
     })
-    if (json) printJson(environment, silence)
-    else
-      environment.printLines([
-        `Alerts with ${matchersText(silence)} are silenced for ${durationText(silence.leftMs)}`,
-        `next: to end the silence early: jangada alert silence rm ${shortIdOf(silence)}`,
-      ])
+    printResult(args, silence, [
+      `Alerts with ${matchersText(silence)} are silenced for ${durationText(silence.leftMs)}`,
+      `next: to end the silence early: jangada alert silence rm ${shortIdOf(silence)}`,
+    ])
   },
 })
 
@@ -80,10 +78,8 @@ const rm = defineCommand({
   describe: 'End a silence',
   builder: (yargs) => yargs.positional('id', word('Id of the silence')),
   handler: async (args) => {
-    const { environment, json, id } = args
-    const silence = await openNode(args).deleteSilence(id)
-    if (json) printJson(environment, silence)
-    else environment.printLines(`Silence ${shortIdOf(silence)} removed\n`)
+    const silence = await openNode(args).deleteSilence(args.id)
+    printResult(args, silence, `Silence ${shortIdOf(silence)} removed\n`)
   },
 })
 

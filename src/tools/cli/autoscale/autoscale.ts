@@ -8,7 +8,7 @@ import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printResult, printTable } from '../output.ts'
 import type { TableArguments } from '../output.ts'
 import { set } from './set.ts'
 import { metricsText, readingColumns, targetPositional, templateOf } from './targets.ts'
@@ -85,11 +85,10 @@ const rm = defineCommand({
   builder: (yargs) =>
     yargs.positional('target', targetPositional).example('$0 service autoscale rm shop/web', ''),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).deleteAutoscaler(templateOf(args.target))
-    if (json) printJson(environment, response)
-    else
-      environment.printLines([`The autoscaler of ${response.name} is removed. Its instances stay`])
+    printResult(args, response, [
+      `The autoscaler of ${response.name} is removed. Its instances stay`,
+    ])
   },
 })
 

@@ -1,5 +1,5 @@
 import { absolutePathOf, defineCommand } from '../command.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { stateDirectoryOption } from './machine-options.ts'
 
 export const acceptHardware = defineCommand({
@@ -15,10 +15,9 @@ export const acceptHardware = defineCommand({
           'instead and join as a new machine.',
       ),
   handler: async (args) => {
-    const { environment, json } = args
+    const { environment } = args
     const directory = absolutePathOf(args, 'state-dir') ?? environment.defaults.stateDirectory
     const machine = await environment.acceptHardware(directory)
-    if (json) printJson(environment, { machine })
-    else environment.printLines(`this hardware is now machine ${machine}\n`)
+    printResult(args, { machine }, `this hardware is now machine ${machine}\n`)
   },
 })

@@ -3,7 +3,7 @@ import { defineCommand, defineGroup, usageError } from '../command.ts'
 import type { CertificateList, CertificateRow } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { readTextFile } from '../text-file.ts'
 import { dayOf } from '../../../base/text/text.ts'
 
@@ -79,11 +79,9 @@ const add = defineCommand({
     }
     const body = { certificatePem: await read(args.chain), keyPem: await read(args.key) }
     const row = await openNode(args).addCertificate(body)
-    if (args.json) printJson(args.environment, row)
-    else
-      args.environment.printLines([
-        `Certificate for ${row.names.join(', ')} stored, valid until ${dayOf(row.notAfterMs)}`,
-      ])
+    printResult(args, row, [
+      `Certificate for ${row.names.join(', ')} stored, valid until ${dayOf(row.notAfterMs)}`,
+    ])
   },
 })
 
@@ -96,8 +94,7 @@ const rm = defineCommand({
       .example("$0 secret certificate rm '*.example.com'", ''),
   handler: async (args) => {
     const response = await openNode(args).deleteCertificate(args.name)
-    if (args.json) printJson(args.environment, response)
-    else args.environment.printLines([`Certificate ${response.name} removed`])
+    printResult(args, response, [`Certificate ${response.name} removed`])
   },
 })
 
@@ -113,12 +110,10 @@ const renew = defineCommand({
       ),
   handler: async (args) => {
     const response = await openNode(args).renewCertificate(args.host)
-    if (args.json) printJson(args.environment, response)
-    else
-      args.environment.printLines([
-        `Ordering a certificate for ${response.name}`,
-        'next: jangada secret certificate ls',
-      ])
+    printResult(args, response, [
+      `Ordering a certificate for ${response.name}`,
+      'next: jangada secret certificate ls',
+    ])
   },
 })
 

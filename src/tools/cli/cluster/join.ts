@@ -3,7 +3,7 @@ import { defineCommand, usageError } from '../command.ts'
 import { checkOption, requireFitMachine } from '../doctor/findings.ts'
 import { interruptedCode } from '../environment.ts'
 import { text, word } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { isTokenGiven, readToken, type TokenArguments } from '../token-file.ts'
 import { machineConfig, machineOptions, startHint } from './machine-options.ts'
@@ -64,8 +64,9 @@ export const join = defineCommand({
       },
     )
     const { clusterId, machineId } = joined
-    if (json) printJson(environment, { clusterId, machineId, findings })
-    else environment.printLines([`machine ${machineId} joined cluster ${clusterId}`])
+    printResult(args, { clusterId, machineId, findings }, [
+      `machine ${machineId} joined cluster ${clusterId}`,
+    ])
     const node = await startNode(args, config.stateDirectory)
     if (json) return
     environment.printLines(node ? ['the node runs', 'next: jangada status'] : [startHint])

@@ -6,7 +6,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { dialogue, readPiped } from './prompt.ts'
 
 const registryPositional = word('HOST or HOST:PORT; docker.io is Docker Hub')
@@ -34,7 +34,7 @@ const login = defineCommand({
           'encrypted and never shows it.',
       ),
   handler: async (args) => {
-    const { environment, json, setExitCode } = args
+    const { setExitCode } = args
     const registry = normalizeRegistryName(args.registry)
     const credentials = await readCredentials(args, registry)
     if (credentials === undefined) {
@@ -42,9 +42,7 @@ const login = defineCommand({
       return
     }
     const row = await openNode(args).setRegistry(registry, credentials)
-    if (json) printJson(environment, row)
-    else
-      environment.printLines(`All machines now pull from ${registry} as ${credentials.username}\n`)
+    printResult(args, row, `All machines now pull from ${registry} as ${credentials.username}\n`)
   },
 })
 
@@ -91,11 +89,9 @@ const logout = defineCommand({
       .positional('registry', registryPositional)
       .example('$0 secret registry logout registry.example.com:5000', ''),
   handler: async (args) => {
-    const { environment, json } = args
     const registry = normalizeRegistryName(args.registry)
     await openNode(args).deleteRegistry(registry)
-    if (json) printJson(environment, { registry })
-    else environment.printLines(`Credentials for ${registry} deleted\n`)
+    printResult(args, { registry }, `Credentials for ${registry} deleted\n`)
   },
 })
 

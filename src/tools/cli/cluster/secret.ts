@@ -6,7 +6,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { certificate } from './certificate.ts'
 import { prompt } from './prompt.ts'
 import { registry } from './registry.ts'
@@ -140,10 +140,9 @@ const allow = defineCommand({
       ])
       .epilogue('Running units are not affected until they start again.'),
   handler: async (args) => {
-    const { environment, name, units, json } = args
+    const { name, units } = args
     const row = await openNode(args).setSecret(name, { allowed: units })
-    if (json) printJson(environment, row)
-    else environment.printLines(`Units that may use ${name}: ${allowedText(row)}\n`)
+    printResult(args, row, `Units that may use ${name}: ${allowedText(row)}\n`)
   },
 })
 
@@ -156,10 +155,9 @@ const rm = defineCommand({
       .options({ force: { type: 'boolean', describe: 'Delete it even if it is in use' } })
       .epilogue('With --force, units that use the secret keep running, but cannot restart.'),
   handler: async (args) => {
-    const { environment, name, force, json } = args
+    const { name, force } = args
     await openNode(args).deleteSecret(name, force ? { force } : {})
-    if (json) printJson(environment, { name })
-    else environment.printLines(`Secret ${name} deleted\n`)
+    printResult(args, { name }, `Secret ${name} deleted\n`)
   },
 })
 

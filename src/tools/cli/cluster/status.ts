@@ -9,7 +9,7 @@ import { addressText } from '../network/addresses.ts'
 import { encryptionText } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { wholeNumber, optionalWords } from '../options.ts'
-import { formatColumns, printJson } from '../output.ts'
+import { formatColumns, printResult } from '../output.ts'
 import { printUnitStatus } from '../units/unit-status.ts'
 import {
   serviceCounts,
@@ -42,11 +42,10 @@ export const status = defineCommand({
         ['$0 status web', ''],
       ]),
   handler: async (args) => {
-    const { environment, units, lines, json } = args
+    const { environment, units, lines } = args
     if (units.length > 0) return printUnitStatus(args, units, lines)
     const report = await readStatus(openNode(args))
-    if (json) printJson(environment, report)
-    else environment.printLines(clusterLines(report, environment.wallMs()))
+    printResult(args, report, clusterLines(report, environment.wallMs()))
   },
 })
 

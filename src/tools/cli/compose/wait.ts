@@ -1,12 +1,12 @@
 /** Waits until the leader says that the services of a project are ready or stopped, and prints each step. */
-import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import type {
   DeploymentResponse,
   ProjectRow,
   ProjectStatus,
 } from '../../../node/api/projects/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
-import { isOutage, type NodeClient } from '../node-client.ts'
+import { despiteOutage, type NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -21,7 +21,6 @@ const containerLinesMax = 10
 
 /** A request may also have been slow because its machine died, and another node has answered it. */
 const pauseMsMax = 5000
-const outagePauseMs = 1000
 
 export const waitOptions = {
   wait: {
@@ -73,18 +72,9 @@ class Progress {
     }
   }
 
-  /** Repeats `request` during an outage, until the wait is stalled. The cluster carries on without this command. */
-  async read<T>(request: () => Promise<T>): Promise<T> {
-    const { environment } = this.#args
-    for (let isFirst = true; ; isFirst = false) {
-      try {
-        return await request()
-      } catch (error) {
-        if (!isOutage(error) || environment.signal.aborted || this.isStalled()) throw error
-        if (isFirst) environment.stderr(`warning: ${describeError(error)}. Still waiting\n`)
-      }
-      await environment.sleep(outagePauseMs)
-    }
+  /** Repeats `request` during an outage, until the wait is stalled. */
+  read<T>(request: () => Promise<T>): Promise<T> {
+    return despiteOutage(this.#args, request, () => this.isStalled())
   }
 
   isStalled(extraSeconds = 0): boolean {

@@ -7,7 +7,7 @@ import { chooseConnection, chooseNode, type Connection, openConnection } from '.
 import { NodeClient } from '../node-client.ts'
 import { completes, tableOptions } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printResult, printTable } from '../output.ts'
 import {
   type Context,
   contextNames,
@@ -78,8 +78,7 @@ const add = defineCommand({
     const fields = await publicFields(environment, saved)
     // Show which credentials were saved: they may come from an environment variable that the user has forgotten.
     const summary = `Context ${name} saved (credentials: ${fields.credentials ?? 'none'})`
-    if (args.json) printJson(environment, { name, ...fields })
-    else environment.printLines([summary, `next: jangada context use ${name}`])
+    printResult(args, { name, ...fields }, [summary, `next: jangada context use ${name}`])
   },
 })
 
@@ -213,8 +212,8 @@ const rm = defineCommand({
       .epilogue(
         'The cluster still accepts the credentials. "jangada token rm" and "jangada cluster user rm" revoke them.',
       ),
-  handler: async ({ environment, name, json }) => {
-    const { configFiles } = environment
+  handler: async (args) => {
+    const [{ name }, { configFiles }] = [args, args.environment]
     if (name === localContext.name) throw usageError('the context local cannot be removed')
     if (!(await contextNames(configFiles)).includes(name)) throw unknownContextError(name)
     // Refuse to remove the current context: the next command would go to a cluster that the user has not chosen.
@@ -224,8 +223,7 @@ const rm = defineCommand({
       })
     }
     await removeContext(configFiles, name)
-    if (json) printJson(environment, { removed: name })
-    else environment.printLines(`Context ${name} removed\n`)
+    printResult(args, { removed: name }, `Context ${name} removed\n`)
   },
 })
 

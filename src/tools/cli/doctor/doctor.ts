@@ -7,7 +7,7 @@ import { chooseNode } from '../connection.ts'
 import { localContext } from '../contexts/saved-contexts.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { collectBundle } from './bundle.ts'
 import { findingLines, hasError } from './findings.ts'
 import { countText } from '../format.ts'
@@ -44,8 +44,7 @@ export const doctor = defineCommand({
           throw error
         return checkAlone(args, error)
       })
-    if (json) printJson(environment, response)
-    else environment.printLines([...findingLines(response.findings), summaryOf(response)])
+    printResult(args, response, [...findingLines(response.findings), summaryOf(response)])
     if (hasError(response.findings)) setExitCode(1)
     if (bundlePath === undefined) return
     const bundle = await collectBundle(args, response, isLocal)

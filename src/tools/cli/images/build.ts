@@ -1,7 +1,7 @@
 import { absolutePathOf, defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { completes, text, repeatableText } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 
 const defaultFile = 'jangada-image.tar.zst'
 
@@ -26,7 +26,7 @@ export const build = defineCommand({
       .example('$0 boot image build --firmware firmware-bnx2x', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
   handler: async (args) => {
-    const { environment, output, firmware = [], refresh = false, json } = args
+    const { environment, output, firmware = [], refresh = false } = args
     const image = await environment.imageBuild({
       output,
       firmware,
@@ -34,8 +34,6 @@ export const build = defineCommand({
       refresh,
       onProgress: (line) => environment.stderr(`${line}\n`),
     })
-    if (json) printJson(environment, image)
-    else
-      environment.printLines([`${image.path}, ${sizeText(image.size)}`, `sha256 ${image.sha256}`])
+    printResult(args, image, [`${image.path}, ${sizeText(image.size)}`, `sha256 ${image.sha256}`])
   },
 })

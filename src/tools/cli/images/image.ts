@@ -3,7 +3,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { build } from './build.ts'
 import { importImage } from './import.ts'
 import { pack } from './pack.ts'
@@ -51,10 +51,9 @@ const rm = defineCommand({
       .positional('image', word('Name of the image, as listed by "jangada boot image ls"'))
       .epilogue('Machines that were booted from the image keep running.'),
   handler: async (args) => {
-    const { environment, image: name, json } = args
+    const { image: name } = args
     await openNode(args).deleteImage(name)
-    if (json) printJson(environment, { removed: name })
-    else environment.printLines(`Image ${name} deleted\n`)
+    printResult(args, { removed: name }, `Image ${name} deleted\n`)
   },
 })
 

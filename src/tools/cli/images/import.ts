@@ -6,7 +6,7 @@ import { chooseNode } from '../connection.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 
 /** The number of progress lines: one for each twentieth of the file. */
 const progressSteps = 20
@@ -28,7 +28,7 @@ export const importImage = defineCommand({
           'the node is not running yet, it finds the image in the state directory when it starts.',
       ),
   handler: async (args) => {
-    const { environment, file, json } = args
+    const { file } = args
     const sha256 = args.sha256.toLowerCase()
     if (!/^[0-9a-f]{64}$/.test(sha256)) {
       throw usageError('the value of --sha256 must have 64 hexadecimal digits')
@@ -36,8 +36,7 @@ export const importImage = defineCommand({
     const stateDirectory = absolutePathOf(args, 'state-dir')
     const image = await upload(args, { file, sha256, stateDirectory, name: args.name })
     const { name, version, kernel } = image
-    if (json) printJson(environment, image)
-    else environment.printLines(`Image ${name} imported (version ${version}, kernel ${kernel})\n`)
+    printResult(args, image, `Image ${name} imported (version ${version}, kernel ${kernel})\n`)
   },
 })
 

@@ -2,7 +2,7 @@
 import { defineCommand, defineGroup } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { interruptions, ls, status } from './inspect.ts'
 import { jobPositional } from './job-positional.ts'
 import { jobFilePositional, jobOptions, readJobFile, readNewJob, startJob } from './new-job.ts'
@@ -61,8 +61,7 @@ const rm = defineCommand({
   builder: (yargs) => yargs.positional('job', jobPositional),
   handler: async (args) => {
     const response = await openNode(args).removeJob(args.job)
-    if (args.json) printJson(args.environment, response)
-    else args.environment.printLines(`Removed the job ${response.job.name}\n`)
+    printResult(args, response, `Removed the job ${response.job.name}\n`)
   },
 })
 

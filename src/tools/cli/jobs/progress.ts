@@ -1,9 +1,12 @@
 /** Shows the progress of a job on one line. A job runs its container once for each row of its parameter table. */
 import { escapeControlCharacters } from '../../../base/text/control-characters.ts'
 import type { Colour } from '../colour.ts'
+import type { GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
+import { despiteOutage } from '../node-client.ts'
 import type { CommandEnvironment, Line } from '../output-filter.ts'
+import { pollMs } from '../unit-changes/options.ts'
 
 /** The minimum interval between progress lines when the output cannot be overwritten, as in a CI log. */
 const plainLineEveryMs = 10_000
@@ -86,5 +89,24 @@ export class ProgressLine {
     if (!this.#canOverwriteLine || this.#text === '') return
     this.#environment.unfiltered.stderr(`\r${' '.repeat(this.#text.length)}\r`)
     this.#text = ''
+  }
+}
+
+/** Follows work that the cluster does by itself, until `progressOf` has no text for it. Rejects after Ctrl-C. */
+export async function followWork<T>(
+  args: GlobalArguments,
+  read: () => Promise<T>,
+  progressOf: (work: T) => string | undefined,
+): Promise<T> {
+  const line = new ProgressLine(args.environment)
+  try {
+    for (; ; await args.environment.sleep(pollMs)) {
+      const work = await despiteOutage(args, read)
+      const text = progressOf(work)
+      if (text === undefined) return work
+      if (!args.json) line.show(text)
+    }
+  } finally {
+    line.clear()
   }
 }

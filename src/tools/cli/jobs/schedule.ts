@@ -5,7 +5,7 @@ import { agoText, durationText } from '../format.ts'
 import type { Schedule } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, text, wholeNumber } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { jobFilePositional, jobOptions, printWarnings, readJobFile, readNewJob } from './new-job.ts'
 
 const scheduleOptions = {
@@ -118,10 +118,9 @@ const change = (
         describe: 'Name of the schedule',
       }),
     handler: async (args) => {
-      const { environment, json } = args
+      const { environment } = args
       const response = await openNode(args)[operation](args.schedule)
-      if (json) printJson(environment, response)
-      else environment.printLines([resultText(response.schedule, environment.wallMs())])
+      printResult(args, response, [resultText(response.schedule, environment.wallMs())])
     },
   })
 

@@ -5,7 +5,7 @@ import type { GlobalArguments } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
-import { isOutage, type NodeClient, openNode } from '../node-client.ts'
+import { isOutage, type NodeClient, openNode, outageMsMax } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import {
   attemptLines,
@@ -21,8 +21,6 @@ import { ProgressLine, progressText, stateColour } from './progress.ts'
 const pollMs = { short: 100, usual: 500 }
 /** The request timeout. A machine that has lost power does not close its connections, so a request could hang. */
 const requestTimeoutMs = 15_000
-/** The longest outage to wait for: enough for a reboot of the node's machine. */
-const outageMsMax = 300_000
 /** The initial and the maximum delay before `StallWatch` checks why a job makes no progress. */
 const stallMs = { first: 2000, max: 60_000 }
 

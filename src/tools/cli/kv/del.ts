@@ -1,6 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 
 export const del = defineCommand({
   command: 'rm <key>',
@@ -20,9 +20,8 @@ export const del = defineCommand({
       ])
       .epilogue('It is not an error if the key does not exist.'),
   handler: async (args) => {
-    const { environment, key, prefix, json } = args
+    const { key, prefix } = args
     const response = await openNode(args).deleteKeys(prefix ? { prefix: key } : { key })
-    if (json) printJson(environment, response)
-    else environment.printLines(`${response.deleted} deleted\n`)
+    printResult(args, response, `${response.deleted} deleted\n`)
   },
 })

@@ -2,7 +2,7 @@ import type { KvLeasesResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { duration, durationMs, tableOptions } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 
 const ttlMsMin = 1000
 
@@ -36,11 +36,10 @@ const grant = defineCommand({
           'is revoked. A leader change resets the TTL of every lease.',
       ),
   handler: async (args) => {
-    const { environment, ttl: ttlMs, json } = args
+    const { ttl: ttlMs } = args
     if (ttlMs < ttlMsMin) throw usageError('the time to live must be at least 1s')
     const lease = await openNode(args).grantKvLease({ ttlMs })
-    if (json) printJson(environment, lease)
-    else environment.printLines(`${lease.id}\n`)
+    printResult(args, lease, `${lease.id}\n`)
   },
 })
 
@@ -71,10 +70,9 @@ const revoke = defineCommand({
   describe: 'End a lease and delete its keys',
   builder: (yargs) => yargs.positional('id', leaseId),
   handler: async (args) => {
-    const { environment, id, json } = args
+    const { id } = args
     const response = await openNode(args).revokeKvLease(id)
-    if (json) printJson(environment, response)
-    else environment.printLines(`lease ${id} revoked and its keys deleted\n`)
+    printResult(args, response, `lease ${id} revoked and its keys deleted\n`)
   },
 })
 

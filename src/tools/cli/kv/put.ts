@@ -2,7 +2,7 @@ import type { KvPutResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { text } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { valueOf, valueOptions, valuePositional } from './values.ts'
 
 export const put = defineCommand({
@@ -24,10 +24,9 @@ export const put = defineCommand({
           '1 MiB. After JGD_OUTCOME_UNKNOWN, read the key to see whether the value was written.',
       ),
   handler: async (args) => {
-    const { environment, key, file, lease, base64, json } = args
+    const { key, file, lease, base64 } = args
     const response = await write(args, { key, value: valueOf(args), file, lease, base64 })
-    if (json) printJson(environment, response)
-    else environment.printLines(`revision ${response.revision}\n`)
+    printResult(args, response, `revision ${response.revision}\n`)
   },
 })
 

@@ -2,7 +2,7 @@ import type { KvQuotaResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { formatColumns, printJson } from '../output.ts'
+import { formatColumns, printResult } from '../output.ts'
 
 const unitBytes: Readonly<Record<string, number>> = {
   MiB: 1_048_576,
@@ -28,12 +28,11 @@ export const quota = defineCommand({
           'JGD_STORE_FULL until keys are deleted or the quota is raised. Deletes always work.',
       ),
   handler: async (args) => {
-    const { environment, size: quotaBytes, json } = args
+    const { environment, size: quotaBytes } = args
     const node = openNode(args)
     const response =
       quotaBytes === undefined ? await node.getQuota() : await node.setQuota({ quotaBytes })
-    if (json) printJson(environment, response)
-    else environment.printLines(quotaLines(response, environment.wallMs()))
+    printResult(args, response, quotaLines(response, environment.wallMs()))
   },
 })
 

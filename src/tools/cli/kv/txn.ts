@@ -3,7 +3,7 @@ import type { KvTxnResponse } from '../../../node/api/kv/response-schemas.ts'
 import { readPiped } from '../cluster/prompt.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { valueText } from './values.ts'
 import type { RunTransactionRequest } from '../generated/api.ts'
 import { readTextFile } from '../text-file.ts'
@@ -33,15 +33,14 @@ export const txn = defineCommand({
           'and the value null. A transaction has at most 512 operations and 1.5 MiB.',
       ),
   handler: async (args) => {
-    const { environment, file, json, setExitCode } = args
+    const { environment, file, setExitCode } = args
     const text = await (file === '-'
       ? readPiped(environment, inputBytesMax)
       : readTextFile(environment, file))
     if (text === undefined) throw usageError(`the file ${file} does not exist`)
     if (utf8(text).length >= inputBytesMax) throw usageError('the transaction has more than 8 MiB')
     const response = await openNode(args).runTransaction(parseJson(file, text))
-    if (json) printJson(environment, response)
-    else environment.printLines(resultLines(response))
+    printResult(args, response, resultLines(response))
     if (!response.succeeded) setExitCode(1)
   },
 })

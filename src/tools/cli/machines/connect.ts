@@ -1,7 +1,7 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { word } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 
 export const connect = defineCommand({
   command: 'connect <address>',
@@ -15,9 +15,8 @@ export const connect = defineCommand({
           'to other subnets, once on each machine. The key of the other machine is checked.',
       ),
   handler: async (args) => {
-    const { environment, address, json } = args
+    const { address } = args
     const response = await openNode(args).connectToMachine({ address })
-    if (json) printJson(environment, response)
-    else environment.printLines(`connected to machine ${response.machine} at ${address}\n`)
+    printResult(args, response, `connected to machine ${response.machine} at ${address}\n`)
   },
 })

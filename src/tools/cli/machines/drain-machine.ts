@@ -79,7 +79,6 @@ export async function waitForDrain(
     if (!json) environment.printLines(`${text}\n`)
   }
   const startedMs = monotonicMs()
-  const said = new Set<string>()
   let reported = ''
   let changedMs = startedMs
   let hasExplained = false
@@ -98,7 +97,7 @@ export async function waitForDrain(
       return false
     }
     const moving = volumes.find(({ operation }) => operation && isRunning(operation))
-    if (moving !== undefined) changedMs = nowMs
+    if (moving !== undefined) [changedMs, hasExplained] = [nowMs, false]
     if (progressText(machine, volumes.length) !== reported) {
       reported = progressText(machine, volumes.length)
       print(`${name}: ${reported}`)
@@ -106,14 +105,13 @@ export async function waitForDrain(
       hasExplained = false
     } else if (!json && !hasExplained && nowMs - changedMs >= stuckMs) {
       hasExplained = true
-      for (const text of await remainingUnits(node, id)) print(`  ${text}`)
+      const staying = volumes.flatMap((volume) => whyVolumeStays(volume) ?? [])
+      for (const text of [...(await remainingUnits(node, id)), ...staying]) print(`  ${text}`)
       const what = unitsToMove > 0 ? 'units' : 'volumes'
       const limit = drain?.deadlineMs === undefined ? '; --deadline limits the time' : ''
       const keep = volumes.length > 0 ? '; --keep-volumes leaves the volumes' : ''
       print(`waiting for these ${what}${limit}${keep}. Ctrl-C stops waiting; the drain continues`)
     }
-    for (const reason of volumes.flatMap((volume) => whyVolumeStays(volume) ?? []))
-      if (said.size < said.add(reason).size) print(`  ${reason}`)
     if (moving?.operation && !json)
       line.show(`volume ${moving.name}: ${phaseText(moving.operation)}`)
     await sleep(pollMs)

@@ -1,7 +1,7 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printJson, printResult } from '../output.ts'
 import { findMachine, requestDrain, waitForDrain } from './drain-machine.ts'
 import { drainVolumeOptions } from './drain-volumes.ts'
 import { machinePositional } from './machine-positional.ts'
@@ -53,9 +53,7 @@ export const undrain = defineCommand({
       .example('$0 machine undrain n2', '')
       .epilogue('Units that have moved stay on their new machines.'),
   handler: async (args) => {
-    const { environment, machine, json } = args
-    const response = await openNode(args).undrainMachine(machine)
-    if (json) printJson(environment, response)
-    else environment.printLines(`${response.name} accepts units again\n`)
+    const response = await openNode(args).undrainMachine(args.machine)
+    printResult(args, response, `${response.name} accepts units again\n`)
   },
 })

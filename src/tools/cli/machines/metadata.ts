@@ -2,7 +2,7 @@ import { defineCommand, usageError } from '../command.ts'
 import { metadataText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { words } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
 export const metadata = defineCommand({
@@ -20,7 +20,7 @@ export const metadata = defineCommand({
           'machine by its ID, because a machine can choose its own name.',
       ),
   handler: async (args) => {
-    const { environment, machine, labels, json } = args
+    const { machine, labels } = args
     const changes = labels.map((label): [string, string | null] => {
       const equals = label.indexOf('=')
       if (equals < 1) throw usageError(`"${label}" is not a label`, 'use KEY=VALUE')
@@ -30,10 +30,10 @@ export const metadata = defineCommand({
     const response = await openNode(args).changeMachineLabels(machine, {
       metadata: Object.fromEntries(changes),
     })
-    if (json) printJson(environment, response)
-    else
-      environment.printLines(
-        `${response.name}: ${metadataText(response.metadata) || 'no labels'}\n`,
-      )
+    printResult(
+      args,
+      response,
+      `${response.name}: ${metadataText(response.metadata) || 'no labels'}\n`,
+    )
   },
 })

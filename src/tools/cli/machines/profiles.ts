@@ -16,6 +16,7 @@ import {
   type Column,
   formatColumns,
   printJson,
+  printResult,
   printTable,
   type TableArguments,
 } from '../output.ts'
@@ -152,10 +153,8 @@ const show = defineCommand({
       word('Name, id or MAC address of the machine. It need not have joined the cluster'),
     ),
   handler: async (args) => {
-    const { environment, machine, json } = args
-    const response = await openNode(args).getMachineProfile(machine)
-    if (json) printJson(environment, response)
-    else environment.printLines(profileLines(response))
+    const response = await openNode(args).getMachineProfile(args.machine)
+    printResult(args, response, profileLines(response))
   },
 })
 

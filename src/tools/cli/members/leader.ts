@@ -2,7 +2,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { defineCommand } from '../command.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 
 const leaderText = (name: string, memberId: number): string =>
   `${name} (member ${memberId}) is the leader\n`
@@ -13,10 +13,9 @@ const transfer = defineCommand({
   builder: (yargs) =>
     yargs.positional('machine', machinePositional).example('$0 cluster leader transfer n2', ''),
   handler: async (args) => {
-    const { environment, machine, json } = args
+    const { machine } = args
     const response = await openNode(args).transferLeadership({ machine })
-    if (json) printJson(environment, response)
-    else environment.printLines(leaderText(response.name, response.memberId))
+    printResult(args, response, leaderText(response.name, response.memberId))
   },
 })
 
@@ -34,7 +33,6 @@ export const leader = defineCommand({
         'The exit code is 1 while there is no leader. "jangada cluster members" lists all members.',
       ),
   handler: async (args) => {
-    const { environment, json } = args
     const { members } = await openNode(args).listMembers()
     const found = members.find(({ isLeader }) => isLeader)
     if (found === undefined) {
@@ -42,7 +40,6 @@ export const leader = defineCommand({
         hint: 'see "jangada status": a majority of the voters must be up and reach each other',
       })
     }
-    if (json) printJson(environment, found)
-    else environment.printLines(leaderText(found.name, found.id))
+    printResult(args, found, leaderText(found.name, found.id))
   },
 })

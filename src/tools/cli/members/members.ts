@@ -4,7 +4,7 @@ import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { assertNever } from '../../../base/assert.ts'
 
 const pinnedRoles = { auto: '', voter: 'voter', worker: 'worker' } as const
@@ -107,8 +107,7 @@ async function requestRole(
   { preference, force = false }: RoleRequest,
 ): Promise<void> {
   const response = await openNode(args).setRolePreference(machine, { preference, force })
-  if (args.json) printJson(args.environment, response)
-  else args.environment.printLines(`${response.name} ${roleText(response)}\n`)
+  printResult(args, response, `${response.name} ${roleText(response)}\n`)
 }
 
 function roleText({ preference, role }: PreferenceResponse): string {

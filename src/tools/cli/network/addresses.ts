@@ -4,7 +4,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 
 const holderText = ({ holder }: AddressRow): string =>
   holder === null ? 'no machine' : (holder.name ?? holder.machineId)
@@ -42,8 +42,7 @@ const add = defineCommand({
       ),
   handler: async (args) => {
     const row = await openNode(args).addAddress(args.address)
-    if (args.json) printJson(args.environment, row)
-    else args.environment.printLines([`Floating address ${addressText(row)}`])
+    printResult(args, row, [`Floating address ${addressText(row)}`])
   },
 })
 
@@ -56,8 +55,7 @@ const rm = defineCommand({
       .example('$0 address rm 10.77.0.50', ''),
   handler: async (args) => {
     const response = await openNode(args).removeAddress(args.address)
-    if (args.json) printJson(args.environment, response)
-    else args.environment.printLines([`Floating address ${response.removed} removed`])
+    printResult(args, response, [`Floating address ${response.removed} removed`])
   },
 })
 

@@ -3,7 +3,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 
 const yesNo = (value: boolean): string => (value ? 'yes' : 'no')
 
@@ -96,11 +96,13 @@ const free = defineCommand({
       ])
       .epilogue('The address stays assigned while a ready machine of the cluster uses it.'),
   handler: async (args) => {
-    const { environment, json, lease } = args
+    const { lease } = args
     const response = await openNode(args).freeDhcpLease(lease)
-    if (json) printJson(environment, response)
-    else
-      environment.printLines(response.freed.map((address) => `The lease of ${address} has ended`))
+    printResult(
+      args,
+      response,
+      response.freed.map((address) => `The lease of ${address} has ended`),
+    )
   },
 })
 

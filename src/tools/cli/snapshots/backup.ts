@@ -1,18 +1,25 @@
 /** `jangada backup`. The cluster does the work; the commands only begin it and show its progress. */
 import type { InferredOptionTypes } from 'yargs'
-import { type ErrorBody, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { utcText } from '../../../base/units/schedules.ts'
-import type { AddedBackupTarget, BackupSource } from '../../../node/api/cluster/backups.ts'
-import { prompt, readSecret } from '../cluster/prompt.ts'
+import type {
+  AddedBackupTarget,
+  BackupSource,
+  BackupTaskRow,
+} from '../../../node/api/cluster/backups.ts'
+import { readSecret } from '../cluster/prompt.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { agoText, countText, durationText, sizeText } from '../format.ts'
+import { followWork } from '../jobs/progress.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { choice, repeatableText, tableOptions, text, wholeNumber, word } from '../options.ts'
-import { printJson, printTable } from '../output.ts'
+import { printJson, printResult, printTable } from '../output.ts'
+import { ownerOption } from '../volumes/changes.ts'
+import { copyBytesPerMs } from '../volumes/operation.ts'
 
-/** For estimates only: the speed at which a machine copies a volume, and the time in which a container restarts. */
-const [copyBytesPerMs, restartMs] = [100_000, 3000]
+/** An estimate of the time in which a container restarts. */
+const restartMs = 3000
 
 const targetHelp = 'DIRECTORY, s3://BUCKET[/PATH] or sftp://USER@HOST[:PORT]/DIRECTORY'
 const anyTarget = { type: 'string', describe: `${targetHelp}; by default the only target` } as const
@@ -75,47 +82,46 @@ async function keysOf({ environment, ...args }: SourceArguments, url: string) {
 
 type Request = Parameters<NodeClient['startBackupTask']>[0]['request']
 
+const progressText = ({ step, bytes }: BackupTaskRow): string =>
+  `${step || 'starting'} (${sizeText(bytes)} so far)`
+
 /** Begins a task and waits for its end. Rejects with its error. */
 async function runTask(args: GlobalArguments, source: BackupSource, request: Request) {
-  const [{ environment, json }, node] = [args, openNode(args)]
-  let task = await node.startBackupTask({ source, request })
-  for (let shown = { step: '', atMs: 0 }; task.endedMs === undefined;) {
-    await environment.sleep(250)
-    if (environment.signal.aborted)
-      environment.stderr('the cluster goes on; "jangada backup cancel" ends the work\n')
-    const status = await node.getBackupStatus().catch((error: unknown) => {
-      if (!isJangadaError(error, 'JGD_NO_QUORUM')) throw error
-      return { task }
-    })
-    if (status.task?.id !== task.id)
-      throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'it has ended; see "jangada cluster events"')
-    task = status.task
-    if (task.step === shown.step && environment.monotonicMs() < shown.atMs + 10_000) continue
-    shown = { step: task.step, atMs: environment.monotonicMs() }
-    if (!json && task.step !== '')
-      environment.stderr(`${task.step} (${sizeText(task.bytes)} so far)\n`)
+  const node = openNode(args)
+  const { id } = await node.startBackupTask({ source, request })
+  const read = async (): Promise<BackupTaskRow> => {
+    const { task } = await node.getBackupStatus()
+    if (task?.id === id) return task
+    throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'it has ended; see "jangada cluster events"')
   }
-  if (json) printJson(environment, task)
-  else environment.printLines(task.notes)
-  if (task.error !== undefined) throw JangadaError.fromBody(task.error as ErrorBody)
+  const task = await followWork(args, read, (each) =>
+    each.endedMs ? undefined : progressText(each),
+  )
+  printResult(args, task, task.notes)
+  if (task.error !== undefined) throw JangadaError.fromBody(task.error)
+}
+
+const defaults = {
+  ...{ cron: '0 3 * * *', timeZone: 'UTC', volumes: ['*'], excluded: [] },
+  keep: { last: 3, daily: 7, weekly: 4, monthly: 6 },
 }
 
 const kept = (what: string, count: number) =>
-  ({ ...wholeNumber(`Number of ${what} to keep`, 0, 1000), default: count }) as const
+  wholeNumber(`Number of ${what} to keep (default: ${count})`, 0, 1000)
 
 const add = defineCommand({
   command: 'add <target>',
-  describe: 'Make backups to a repository on a schedule, or change its settings',
+  describe: 'Make backups to a repository on a schedule, or change the given settings',
   builder: (yargs) =>
     yargs
       .positional('target', word(targetHelp))
       .options({
-        cron: { ...text('When backups begin'), default: '0 3 * * *' },
-        'time-zone': { ...text('Time zone of --cron'), default: 'UTC' },
-        'keep-last': kept('the newest backups', 3),
-        'keep-daily': kept('daily backups', 7),
-        'keep-weekly': kept('weekly backups', 4),
-        'keep-monthly': kept('monthly backups', 6),
+        cron: text(`When backups begin (default: ${defaults.cron})`),
+        'time-zone': text(`Time zone of --cron (default: ${defaults.timeZone})`),
+        'keep-last': kept('the newest backups', defaults.keep.last),
+        'keep-daily': kept('daily backups', defaults.keep.daily),
+        'keep-weekly': kept('weekly backups', defaults.keep.weekly),
+        'keep-monthly': kept('monthly backups', defaults.keep.monthly),
         volume: repeatableText('Only volumes with this pattern; may be repeated (default: all)'),
         exclude: repeatableText('Leave out volumes with this pattern; may be repeated'),
         ...sourceOptions,
@@ -123,16 +129,18 @@ const add = defineCommand({
       .example('$0 backup add s3://backups/jangada --cron "0 */6 * * *"', '')
       .epilogue(secretsHelp),
   handler: async (args) => {
-    const { environment, json, cron, volume: volumes = ['*'], exclude: excluded = [] } = args
-    const keep = {
-      ...{ last: args['keep-last'], daily: args['keep-daily'] },
-      ...{ weekly: args['keep-weekly'], monthly: args['keep-monthly'] },
-    }
-    const settings = { cron, timeZone: args['time-zone'], keep, volumes, excluded }
-    const source = await sourceOf(args, true)
-    const added = await openNode(args).addBackupTarget({ source, settings })
-    if (json) printJson(environment, added)
-    else environment.printLines(addedLines(added))
+    const [node, source] = [openNode(args), await sourceOf(args, true)]
+    // A default must not replace a longer retention: the next backup would delete the older ones.
+    const { targets } = await node.getBackupStatus()
+    const old = targets.find(({ url }) => url === source.url)?.settings ?? defaults
+    const { cron = old.cron, 'time-zone': timeZone = old.timeZone } = args
+    const { volume: volumes = old.volumes, exclude: excluded = old.excluded } = args
+    const keep = { ...old.keep }
+    for (const period of ['last', 'daily', 'weekly', 'monthly'] as const)
+      keep[period] = args[`keep-${period}`] ?? keep[period]
+    const settings = { cron, timeZone, keep, volumes, excluded }
+    const added = await node.addBackupTarget({ source, settings })
+    printResult(args, added, addedLines(added))
   },
 })
 
@@ -169,7 +177,7 @@ const ls = defineCommand({
       environment.stderr(`${url}: a backup is due at ${utcText(dueMs)}${failed}\n`)
     }
     if (!json && task && !task.endedMs)
-      environment.stderr(`a ${task.kind} runs: ${task.step} (${sizeText(task.bytes)} so far)\n`)
+      environment.stderr(`a ${task.kind} runs: ${progressText(task)}\n`)
     const sources =
       target === undefined ? targets.map(({ url }) => ({ url })) : [await sourceOf(args)]
     const lists = sources.map(async (source) =>
@@ -230,34 +238,19 @@ const restore = defineCommand({
         project: text('Restore this project with its secrets and volumes'),
         volume: text('Restore this volume'),
         backup: backupOption,
-        existing: choice('What to do with existing volumes (default: ask)', [
-          'keep',
-          'replace',
-        ] as const),
-        'owner-is-off': {
-          type: 'boolean',
-          describe: 'The lost machine of a volume is switched off',
-        },
+        existing: choice('What to do with volumes that exist', ['keep', 'replace'] as const),
+        ...ownerOption,
         ...sourceOptions,
       })
-      .example('$0 backup restore --volume shop_db', '')
+      .example('$0 backup restore --volume shop_db --existing replace', '')
       .epilogue(`Records that exist stay as they are. Replaced data is set aside. ${secretsHelp}`),
   handler: async (args) => {
-    const { environment, all, project, volume, backup, existing } = args
+    const { all, project, volume, backup, existing } = args
     if ([all, project, volume].filter(Boolean).length !== 1)
       throw usageError('give one of --all, --project and --volume')
-    const source = await sourceOf(args)
-    const request: Request = {
+    await runTask(args, await sourceOf(args), {
       ...{ kind: 'restore', isOwnerOff: args['owner-is-off'] === true, ...(backup && { backup }) },
       ...{ ...(project && { project }), ...(volume && { volume }), ...(existing && { existing }) },
-    }
-    await runTask(args, source, request).catch(async (error: unknown) => {
-      if (!isJangadaError(error, 'JGD_VOLUME_EXISTS') || !environment.terminal.isInputTty)
-        throw error
-      const question = `${error.message}. Stop their units, set their data aside and replace it? [y/N] `
-      if (!/^y(es)?$/i.test((await prompt(environment, question, { echo: true })) ?? ''))
-        throw error
-      await runTask(args, source, { ...request, existing: 'replace' })
     })
   },
 })
@@ -268,8 +261,7 @@ const cancel = defineCommand({
   builder: (yargs) => yargs.example('$0 backup cancel', ''),
   handler: async (args) => {
     const status = await openNode(args).cancelBackupTask()
-    if (args.json) printJson(args.environment, status)
-    else args.environment.printLines(`Cancelled: ${status.task?.kind}\n`)
+    printResult(args, status, `Cancelled: ${status.task?.kind}\n`)
   },
 })
 
@@ -281,13 +273,12 @@ const rm = defineCommand({
   handler: async (args) => {
     const url = urlOf(args, args.target)
     const status = await openNode(args).deleteBackupTarget({ url })
-    if (args.json) printJson(args.environment, status)
-    else args.environment.printLines(`Target ${url} removed; its backups stay there\n`)
+    printResult(args, status, `Target ${url} removed; its backups stay there\n`)
   },
 })
 
 export const backup = defineGroup(
   'backup',
   'Back up the cluster with its volumes, and restore it',
-  [...[add, ls, run, verify, restore, cancel, rm]],
+  [add, ls, run, verify, restore, cancel, rm],
 )

@@ -2,7 +2,7 @@ import type { RecoveryPlan } from '../../offline/recover.ts'
 import { stateDirectoryOption } from '../cluster/machine-options.ts'
 import { absolutePathOf, defineCommand } from '../command.ts'
 import { text } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printResult } from '../output.ts'
 import { stateLines } from './state-text.ts'
 
 export const recover = defineCommand({
@@ -26,12 +26,11 @@ export const recover = defineCommand({
           'Each learns of the recovery from this machine, and joins as a new member.',
       ),
   handler: async (args) => {
-    const { environment, yes = false, log, json } = args
+    const { environment, yes = false, log } = args
     const { planRecovery, recover: recoverState } = await environment.offline()
     const directory = absolutePathOf(args, 'state-dir') ?? environment.defaults.stateDirectory
     const plan = await (yes ? recoverState : planRecovery)(directory, log)
-    if (json) printJson(environment, { ...plan, done: yes })
-    else environment.printLines([...planLines(plan), ...resultLines(plan, yes)])
+    printResult(args, { ...plan, done: yes }, [...planLines(plan), ...resultLines(plan, yes)])
   },
 })
 

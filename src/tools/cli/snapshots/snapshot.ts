@@ -7,7 +7,7 @@ import {
 import { defineCommand, defineGroup } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { word } from '../options.ts'
-import { printJson } from '../output.ts'
+import { printJson, printResult } from '../output.ts'
 import { snapshotLines, stateLines } from './state-text.ts'
 
 const filePositional = word('Path of the snapshot')
@@ -30,12 +30,11 @@ const save = defineCommand({
           'command started. The file appears only after it is verified. It contains secrets: protect the file.',
       ),
   handler: async (args) => {
-    const { environment, file, replace = false, json } = args
+    const { environment, file, replace = false } = args
     const chunks = await openNode(args).getSnapshot()
     const offline = await environment.offline()
     const report = await offline.save(file, chunks, { replace })
-    if (json) printJson(environment, report)
-    else environment.printLines([...snapshotLines(report), ...omissions])
+    printResult(args, report, [...snapshotLines(report), ...omissions])
   },
 })
 
@@ -50,11 +49,10 @@ const verify = defineCommand({
         'Checks every checksum and every record. No node is needed. The exit code is 1 if the snapshot is ' +
           'damaged.',
       ),
-  handler: async ({ environment, file, json }) => {
-    const offline = await environment.offline()
-    const report = await offline.verify(file)
-    if (json) printJson(environment, report)
-    else environment.printLines(snapshotLines(report))
+  handler: async (args) => {
+    const offline = await args.environment.offline()
+    const report = await offline.verify(args.file)
+    printResult(args, report, snapshotLines(report))
   },
 })
 

@@ -1,23 +1,40 @@
 /** The commands that move, copy and replace the data of volumes. */
 import { JangadaError } from '../../../base/errors.ts'
+import type { OperationQuery } from '../../../node/api/volumes/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
 import { word, yesOption } from '../options.ts'
-import { begin, finish, follow, isRunning, printResult, withProgress } from './operation.ts'
-import type { VolumeArguments } from './operation.ts'
+import { printResult } from '../output.ts'
+import {
+  begin,
+  finish,
+  follow,
+  isRunning,
+  type VolumeArguments,
+  withProgress,
+} from './operation.ts'
 
 /** The time for the request that ends an export after Ctrl-C. */
 const cancelTimeoutMs = 5000
 
 export const volumePositional = word('Name of the volume')
 const targetPositional = { ...machinePositional, demandOption: false } as const
-const ownerOption = {
+export const ownerOption = {
   'owner-is-off': {
     type: 'boolean',
     describe: 'Confirm that the lost machine with the volume is switched off',
   },
 } as const
+
+async function changeMachine(
+  args: VolumeArguments & { machine: string | undefined },
+  query: OperationQuery,
+) {
+  const { volume, machine } = args
+  const operation = await finish(args, await begin(args, { ...query, ...(machine && { machine }) }))
+  printResult(args, operation, [`Volume ${volume} is on ${operation.to}`])
+}
 
 export const move = defineCommand({
   command: 'move <volume> [machine]',
@@ -32,11 +49,7 @@ export const move = defineCommand({
           'the volume is in the pool. The old data is deleted when they have run for 30 s. Ctrl-C stops waiting; ' +
           '"jangada volume cancel" stops the move.',
       ),
-  handler: async (args) => {
-    const query = { kind: 'move', ...(args.machine && { machine: args.machine }) } as const
-    const operation = await finish(args, await begin(args, query))
-    printResult(args, operation, `Volume ${args.volume} is on ${operation.to}`)
-  },
+  handler: (args) => changeMachine(args, { kind: 'move' }),
 })
 
 export const failover = defineCommand({
@@ -52,12 +65,8 @@ export const failover = defineCommand({
         'The writes after the time of the copy are lost. A lost machine may only be cut off, and still write. So ' +
           'unless the units have Fencing=stop, switch it off first. If it returns, it sets its data aside.',
       ),
-  handler: async (args) => {
-    const { machine, 'owner-is-off': isOwnerOff = false } = args
-    const query = { kind: 'failover', isOwnerOff, ...(machine && { machine }) } as const
-    const operation = await finish(args, await begin(args, query))
-    printResult(args, operation, `Volume ${args.volume} is on ${operation.to}`)
-  },
+  handler: (args) =>
+    changeMachine(args, { kind: 'failover', isOwnerOff: args['owner-is-off'] === true }),
 })
 
 export const exportVolume = defineCommand({
@@ -81,7 +90,7 @@ export const exportVolume = defineCommand({
     if (file !== '-') {
       const { saveFile } = await environment.offline()
       const operation = await saveFile(file, { replace }, (write) => download(args, write))
-      return printResult(args, operation, `Volume ${volume} is saved in ${file}`)
+      return printResult(args, operation, [`Volume ${volume} is saved in ${file}`])
     }
     if (json || environment.isOutputTty)
       throw usageError('the archive needs standard output for itself: redirect it, and omit --json')
@@ -127,6 +136,8 @@ export const importVolume = defineCommand({
       ),
   handler: async (args) => {
     const { environment, volume, file, 'owner-is-off': isOwnerOff = false } = args
+    if (file === '-' && environment.terminal.isInputTty)
+      throw usageError('standard input is a terminal: redirect it, or name the archive')
     const { chunks, bytes } =
       file === '-'
         ? { chunks: environment.terminal.read(environment.signal), bytes: 0 }
@@ -134,7 +145,7 @@ export const importVolume = defineCommand({
     const begun = await begin(args, { kind: 'import', isOwnerOff })
     await openNode(args).writeVolumeArchive(volume, begun.id, withProgress(args, chunks, bytes))
     const operation = await finish(args, begun)
-    printResult(args, operation, `Volume ${volume} is imported on ${operation.to}`)
+    printResult(args, operation, [`Volume ${volume} is imported on ${operation.to}`])
   },
 })
 
@@ -160,7 +171,7 @@ export const cancel = defineCommand({
     const operation = await follow(args, open.id)
     const isCancelled = operation.phase === 'failed' || open.kind === 'export'
     const outcome = isCancelled ? 'is cancelled' : 'had finished already'
-    printResult(args, operation, `The ${open.kind} of volume ${volume} ${outcome}`)
+    printResult(args, operation, [`The ${open.kind} of volume ${volume} ${outcome}`])
     if (!isCancelled) args.setExitCode(1)
   },
 })

@@ -1,23 +1,22 @@
 /** The steps of a command that changes volumes: say what will happen, begin, show the progress, and wait for the units. */
-import { type ErrorCode, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type {
   OperationQuery,
   VolumeOperationRow,
+  VolumePlan,
 } from '../../../node/api/volumes/response-schemas.ts'
-import type { VolumePlan } from '../../../node/api/volumes/response-schemas.ts'
 import { confirm } from '../cluster/prompt.ts'
 import type { GlobalArguments } from '../command.ts'
 import { durationText, sizeText } from '../format.ts'
-import { ProgressLine } from '../jobs/progress.ts'
+import { followWork, ProgressLine } from '../jobs/progress.ts'
 import { openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
 import { pollMs, waitOptions } from '../unit-changes/options.ts'
 import { launchOutcome } from '../unit-changes/outcomes.ts'
 import { waitForUnits } from '../unit-changes/wait-for-units.ts'
 
 /** Estimates assume the speed of a 1 Gbit/s network. */
-const bytesPerSecond = 100e6
+export const copyBytesPerMs = 100_000
 
 export type VolumeArguments = GlobalArguments & {
   readonly volume: string
@@ -37,7 +36,7 @@ export function planLines(plan: VolumePlan): string[] {
   const title = `The ${kind} of ${volumesText(plan.volumes)} ${place}${size}`
   if (loss !== undefined) return [title, `  loses ${lossText(loss)}`]
   if (units.length === 0) return [title, '  stops no unit']
-  const copyTime = `about ${durationText(Math.max(1000, (bytes / bytesPerSecond) * 1000))} at 100 MB/s`
+  const copyTime = `about ${durationText(Math.max(1000, bytes / copyBytesPerMs))} at 100 MB/s`
   const time = usesSnapshot || bytes === 0 ? 'one restart' : `a restart and the copy (${copyTime})`
   return [title, `  stops ${listNames(units)} for ${time}`]
 }
@@ -74,25 +73,14 @@ export async function* withProgress(
 }
 
 /** Resolves when the operation has made its change, or has failed. */
-export async function follow(args: VolumeArguments, id: string): Promise<VolumeOperationRow> {
-  const { environment, volume, json } = args
-  const line = new ProgressLine(environment)
-  try {
-    for (; ; await environment.sleep(pollMs)) {
-      if (environment.signal.aborted) throw new JangadaError('JGD_UNREACHABLE', 'interrupted')
-      const operation = await openNode(args).getVolumeOperation(volume, id)
-      if (!isRunning(operation)) return operation
-      if (!json) line.show(phaseText(operation))
-    }
-  } finally {
-    line.clear()
-  }
-}
+export const follow = (args: VolumeArguments, id: string): Promise<VolumeOperationRow> =>
+  followWork(
+    args,
+    () => openNode(args).getVolumeOperation(args.volume, id),
+    (operation) => (isRunning(operation) ? phaseText(operation) : undefined),
+  )
 
-export interface Begun {
-  readonly id: string
-  readonly plan: VolumePlan
-}
+type Begun = Pick<VolumeOperationRow, 'id'> & Pick<VolumePlan, 'units'>
 
 /** Asks first if a failover loses data, or if an export stops units. */
 export async function begin(args: VolumeArguments, query: OperationQuery): Promise<Begun> {
@@ -101,7 +89,7 @@ export async function begin(args: VolumeArguments, query: OperationQuery): Promi
   if (!json) environment.printLines(planLines(plan))
   if (plan.kind === 'failover' || (plan.kind === 'export' && plan.units.length > 0))
     await confirm(args)
-  return { plan, id: (await openNode(args).beginVolumeOperation(volume, query)).id }
+  return { units: plan.units, id: (await openNode(args).beginVolumeOperation(volume, query)).id }
 }
 
 /** Resolves with whether all the units run again. */
@@ -119,13 +107,13 @@ export async function awaitUnits(
 }
 
 /** Waits for the operation and its units. Rejects with the operation's error. Sets the exit code if a unit does not start. */
-export async function finish(args: VolumeArguments, { id, plan: { units } }: Begun) {
+export async function finish(args: VolumeArguments, { id, units }: Begun) {
   const { environment, json } = args
   const operation = await follow(args, id)
   const { kind, error, loss, stoppedMs = 0, resumedMs = 0 } = operation
   if (error !== undefined) {
     const message = `the ${kind} has failed, and has changed nothing: ${error.message}`
-    throw JangadaError.fromBody({ ...error, code: error.code as ErrorCode, message })
+    throw JangadaError.fromBody({ ...error, message })
   }
   const sinceMs = environment.monotonicMs()
   const say = (text: string): void => (json ? undefined : environment.printLines([text]))
@@ -137,9 +125,4 @@ export async function finish(args: VolumeArguments, { id, plan: { units } }: Beg
   const since = kind === 'failover' ? ' since the failover began' : ''
   say(`${listNames(units)} stood still for ${(downMs / 1000).toFixed(1)} s${since}`)
   return { ...operation, downMs }
-}
-
-export function printResult(args: GlobalArguments, operation: VolumeOperationRow, text: string) {
-  if (args.json) printJson(args.environment, operation)
-  else args.environment.printLines([text])
 }

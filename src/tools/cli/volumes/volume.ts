@@ -5,7 +5,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, durationText, sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printTable } from '../output.ts'
 import { cancel, exportVolume, failover, importVolume, move, volumePositional } from './changes.ts'
 import { phaseText, volumesText } from './operation.ts'
 
@@ -90,10 +90,9 @@ const forget = defineCommand({
           'remove or prune it.',
       ),
   handler: async (args) => {
-    const { environment, volume, machine, force, json } = args
+    const { volume, machine, force } = args
     const response = await openNode(args).forgetVolume(volume, { machine, force })
-    if (json) printJson(environment, response)
-    else environment.printLines(response.volumes.flatMap(forgottenLines))
+    printResult(args, response, response.volumes.flatMap(forgottenLines))
   },
 })
 

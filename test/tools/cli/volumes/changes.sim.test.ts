@@ -4,38 +4,16 @@ import path from 'node:path'
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import type { CliEnvironment, OfflineAccess } from '../../../../src/tools/cli/environment.ts'
-import { runCli } from '../../../../src/tools/cli/main.ts'
-import { saveFile } from '../../../../src/tools/offline/save.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
-import { request, requestFrom, startUnit } from '../../../sim/helpers/unit-helpers.ts'
+import { request, requestFrom, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { begin, operationOf, ownerOf, setOf } from '../../../sim/helpers/volume-helpers.ts'
 import { standbysOf, startVolumeCluster, startWriter } from '../../../sim/helpers/volume-helpers.ts'
 import { until, untilCopied, untilPhase, writerFile } from '../../../sim/helpers/volume-helpers.ts'
 import { archiveOf, linesOf } from '../../../sim/ports/engine/volume-store.ts'
-import { pipedTerminal, testEnvironment } from '../fixture.ts'
-import { simulatedEnvironment } from '../simulated-environment.ts'
+import { pipedTerminal } from '../fixture.ts'
+import { jangada, simulatedEnvironment, withOutage } from '../simulated-environment.ts'
 
 t.setTimeout(300_000)
-
-async function jangada(
-  cluster: SimulatedCluster,
-  line: string,
-  more: Partial<CliEnvironment> = {},
-) {
-  let [out, err] = ['', '']
-  const code = await runCli(line.split(' '), {
-    ...testEnvironment('/nowhere/socket', new Map()),
-    ...simulatedEnvironment(cluster),
-    stdout: (text) => void (out += text),
-    stderr: (text) => void (err += text),
-    stdoutBytes: async (bytes) => void (out += fromUtf8(bytes)),
-    stderrBytes: async () => undefined,
-    offline: async () => ({ saveFile }) as OfflineAccess,
-    ...more,
-  })
-  return { code, out, err }
-}
 
 const piped = (lines: readonly string[]) => ({
   terminal: pipedTerminal(fromUtf8(archiveOf(lines))),
@@ -115,6 +93,7 @@ t.test('an import that is cut short changes nothing', async (t) => {
   }
   t.same(contentOf(cluster, 'data'), ['old'])
   t.equal(ownerOf(cluster, 'other'), undefined)
+  t.match(await jangada(cluster, 'volume import data -', typed('')), { code: 2, err: /terminal/ })
   t.match(await jangada(cluster, 'volume import ../x -'), { err: /not the name of a volume/ })
 })
 
@@ -130,6 +109,38 @@ t.test('a move goes on after Ctrl-C, until it is cancelled', async (t) => {
   t.match(await jangada(cluster, 'volume forget data'), { code: 1, err: /volume cancel data/ })
   t.match(await jangada(cluster, 'volume cancel data'), { code: 0, out: /is cancelled/ })
   t.equal(ownerOf(cluster), owner)
+})
+
+t.test('the wait for a move outlasts a restart of the node', async (t) => {
+  const cluster = await startVolumeCluster()
+  await startWriter(cluster)
+  const result = await jangada(cluster, 'volume move data', withOutage(cluster, /operations\/\w+$/))
+  t.match(result, { code: 0, err: /Still waiting/, out: /Volume data is on/ })
+})
+
+t.test('the error of an operation names no unit beyond the limits of a token', async (t) => {
+  const cluster = await startVolumeCluster()
+  const [owner, ...others] = cluster.machines
+  for (const { id, name } of others)
+    await startUnit(cluster, `private-${name}.service`, unitFile(`MachineID=${id}`))
+  await startUnit(cluster, 'web-1.service', writerFile('Conflicts=private-*', ['web-own']))
+  await until(cluster, 'the volume exists', () => ownerOf(cluster, 'web-own') === owner)
+  await request(cluster, 'POST', `/v1/machines/${owner!.id}/drain`, { volumes: 'all' })
+  const refusal = () => cluster.records.volumeOperations.values.find(({ error }) => error)
+  await until(cluster, 'the move is refused', () => refusal() !== undefined)
+  t.match(refusal()?.error?.message, /private-m\d/)
+  const limits = { role: 'read', units: ['web-*'] }
+  const { token: bearer } = await request<{ token: string }>(cluster, 'POST', '/v1/tokens', limits)
+  const { openNode } = simulatedEnvironment(cluster, undefined, { listener: 'tls', bearer })
+  const url = `/v1/volumes/web-own/operations/${refusal()?.id}`
+  const { chunks } = await openNode!({ kind: 'socket', path: '' }).request({
+    method: 'GET',
+    path: url,
+  })
+  let body = ''
+  for await (const chunk of chunks) body += fromUtf8(chunk)
+  t.match(body, /web-1.service may not run/)
+  t.notMatch(body, /private-m\d/)
 })
 
 t.test('a token gets no data beyond its limits, and imports only with `privileged`', async (t) => {
