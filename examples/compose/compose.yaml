@@ -7,8 +7,7 @@ services:
     command: sh -c 'echo started >>/data/index.html; exec httpd -f -p 9000 -h /data'
     init: true
     restart: always
-    # ./data does not exist, so it becomes a volume.
-    volumes: [./data:/data]
+    volumes: [data:/data]
     healthcheck:
       test: wget -q -O /dev/null http://127.0.0.1:9000/
       interval: 1s
@@ -24,3 +23,6 @@ services:
     depends_on:
       store:
         condition: service_healthy
+
+volumes:
+  data:

@@ -2,6 +2,7 @@
  * The names of Compose projects and their units, and an interface for reading the project files on the user's computer.
  */
 import { JangadaError } from '../errors.ts'
+import type { FileAccess } from './blobs.ts'
 
 /** Limited because a deployment must fit into a single transaction, which has two operations for each service. */
 export const projectServicesMax = 200
@@ -62,6 +63,8 @@ export interface LocalComputer {
   read(path: string): Uint8Array | undefined
   /** Follows links. Undefined when nothing has this path. `other` is a socket, a device or a pipe. */
   kindOf(path: string): 'file' | 'directory' | 'other' | undefined
+  /** Follows links. Throws JGD_USAGE when nothing has this path. */
+  accessOf(path: string): FileAccess
   /** The names in a directory. Throws JGD_USAGE when it cannot be read. */
   list(path: string): readonly string[]
 }

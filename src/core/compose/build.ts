@@ -41,6 +41,11 @@ export function readImage(context: ServiceContext): void {
   if (builder !== undefined && builderKeys !== undefined) {
     const build = readBuild(context, builder, builderKeys.get('build'))
     plan.image = build === undefined ? '' : { ...build, imageName: name }
+    const policy = service.get('pull_policy').text()
+    if (builder === plan.name && name !== '' && policy !== 'build' && policy !== 'never')
+      image.warn(
+        `Docker Compose would first try to pull ${name}, but Jangada builds it. To pull it, add --no-build. To build it without this warning, write "pull_policy: build"`,
+      )
   } else if (isImageReference(name)) plan.image = name
   else if (image.isSet) image.error(`"${name}" is not the name of an image. Is a variable empty?`)
   else service.error('the service needs "image" or "build"')

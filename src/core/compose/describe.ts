@@ -97,7 +97,7 @@ const unescape = (_all: string, quoted: string): string => quoted.replaceAll(/\\
 /** `unitFileOf` writes each flag into a line of its own, and then a line with the image and the command. */
 function describeLine(line: string): readonly string[] {
   const [, key, value = 'true'] =
-    /^ {2}--(\S+)(?: (.*))? \\$/.exec(line) ?? /^(\w+)=(.*)$/.exec(line) ?? []
+    /^ {2}--([^\s=]+)(?:[ =](.*))? \\$/.exec(line) ?? /^(\w+)=(.*)$/.exec(line) ?? []
   if (key !== undefined) {
     const name = Object.hasOwn(composeKeys, key) ? composeKeys[key] : undefined
     const text = value.replace(/^\S+docker network create /, '').replace(/^"(.*)"$/, unescape)

@@ -98,8 +98,8 @@ const subnetsPath = /^\/networks\/[^/]*\/ipam\/config$/
 /** In these mappings, a key without a value overrides the earlier value. Elsewhere, the earlier value is kept. */
 const variablePath =
   /^\/services\/[^/]*\/(?:(?:environment|(?:deploy\/)?labels|build\/args)\/|depends_on\/[^/]*$)/
-/** These lists keep repeated items, because the last item for each target in the container wins. */
-const targetListPath = /^\/services\/[^/]*\/(?:volumes|devices|configs|secrets)$/
+/** These lists keep repeated items until `withoutReplacedItems`, which knows the paths that they name. */
+const targetListPath = /^\/services\/[^/]*\/(?:volumes|devices|configs|secrets|\w+_file)$/
 
 /**
  * `path` is the position of the two mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in
@@ -125,11 +125,8 @@ function merge(base: Value, override: Value, path: string): Value {
   if (subnetsPath.test(path))
     return { ...override, items: mergeSubnets(base.items, override.items, path) }
   if (targetListPath.test(path)) return { ...base, items: [...base.items, ...override.items] }
-  // The same relative path in two directories names two files.
-  const keyOf = (item: Value): string =>
-    `${path.endsWith('_file') ? item.at.directory : ''}:${textOf(item)}`
-  const keys = new Set(base.items.map(keyOf))
-  const added = override.items.filter((item) => item.kind !== 'scalar' || !keys.has(keyOf(item)))
+  const texts = new Set(base.items.map(textOf))
+  const added = override.items.filter((item) => item.kind !== 'scalar' || !texts.has(textOf(item)))
   return { ...base, items: [...base.items, ...added] }
 }
 
@@ -174,6 +171,10 @@ export const withoutReplacedItems = forKeys({
         '/',
         (text) => text.split(':').findLast((part) => part.startsWith('/')) ?? text,
       ),
+      env_file: uniqueBy((item) => {
+        const path = textOf(item.kind === 'mapping' ? item.entries.get('path') : item)
+        return path ? resolvePath(item.at.directory, path) : undefined
+      }),
       ports: uniqueBy((item) => JSON.stringify(toPlainData(item))),
       secrets: uniqueTargets('/run/secrets', (name) => name),
       volumes: uniqueTargets('/', (text) => text.split(':')[1] ?? text),

@@ -15,6 +15,7 @@ import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-s
 import { lacksFiles, type LoadedProject, lookupAt } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, taskSlotPlaceholder, joinFields, type ServiceContext } from './plan.ts'
+import { isWrittenForSwarm } from './spread.ts'
 import type { Field } from './values.ts'
 
 interface Mount {
@@ -66,7 +67,10 @@ export function readMounts(context: ServiceContext): void {
     else useClusterSocket(context, mount.field, target)
   }
   for (const kind of ['configs', 'secrets'] as const) {
-    for (const item of service.get(kind).items()) addConfigOrSecret(context, kind, item)
+    for (const item of service.get(kind).items()) {
+      // As in Docker Compose, a volume hides a config or a secret with the same target.
+      if (!byTarget.has(targetOf(kind, item))) addConfigOrSecret(context, kind, item)
+    }
   }
 }
 
@@ -147,7 +151,8 @@ function shortMount(field: Field): Mount | undefined {
       `"${unknown}" is not an option of a volume, and has no effect. For read-only, write ro`,
     )
   const type = /^[./~]/.test(source) ? 'bind' : 'volume'
-  return { field, type, source, target, isReadOnly: written.includes('ro'), options }
+  const isReadOnly = written.lastIndexOf('ro') > written.lastIndexOf('rw')
+  return { field, type, source, target, isReadOnly, options }
 }
 
 /** The kernel reads `64m`, but not `64mb`, `64 m` or `1.5g`. */
@@ -350,19 +355,19 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
     plan.blobMounts.push({ source: blob, displayName, at: field.at, target, isReadOnly })
     return undefined
   }
+  // A writable volume takes over the image's directory, so that it has the owner that the service needs.
+  const flags = [...new Set([...mount.options, ...(isReadOnly ? ['nocopy'] : [])])]
   if (hasFiles && !isChosen)
     field.warn(
       `${displayName} is not uploaded, because it is the volume ${volume} since an earlier "up"`,
     )
-  else if (
-    !hasFiles &&
-    (isReadOnly || (kind === undefined && /[^/]\.[a-z]{2,5}$/.test(displayName)))
-  ) {
+  else if (!isChosen && !options.existingVolumes.has(volume)) {
     const reason = kind === undefined ? 'does not exist' : 'has no files except placeholders'
-    field.warn(`${displayName} ${reason}, so the container gets a volume that starts empty`)
+    const start = flags.includes('nocopy') ? 'empty' : `with the image's files in ${target}`
+    field.warn(`${displayName} ${reason}, so the container gets a volume that starts ${start}`)
   }
   plan.volumePaths.push(displayName)
-  return addVolumeFlag(context, mount, volume)
+  return addVolumeFlag(context, { ...mount, options: flags }, volume)
 }
 
 /** A tree with only empty directories and placeholders, such as `data/db/.gitkeep`, contains no files. */
@@ -407,12 +412,14 @@ function addConfigOrSecret(
 ): void {
   const { project, plan } = context
   const [key, target] = [sourceOf(item), targetOf(kind, item)]
-  const access = accessOf(item)
+  const written = writtenAccessOf(item)
   const declared = declarationOf(context, kind, key, item)
   if (declared === undefined) return
   const { name, isExternal } = declaredName(project.name, key, declared)
   const content = contentOf(context, declared, isExternal)
   refuseTemplates(project.computer, declared.get('template_driver'), content)
+  const hasOwnAccess = content?.kind === 'path' && !isWrittenForSwarm(context.root)
+  const access = written ?? (hasOwnAccess ? accessOfFile(project, content.path) : defaultAccess)
   const origin = `${project.name} config ${key}`
   const options = joinFields([
     `target=${target}`,
@@ -441,12 +448,24 @@ function addConfigOrSecret(
   }
 }
 
-function accessOf(item: Field): FileAccess {
-  if (!item.isMapping) return { mode: 0o444, uid: 0, gid: 0 }
-  const [uid = 0, gid = 0] = [item.get('uid').count(), item.get('gid').count()]
-  const mode = (item.get('mode').mode() ?? 0o444) & 0o777
+const defaultAccess: FileAccess = { mode: 0o444, uid: 0, gid: 0 }
+
+function writtenAccessOf(item: Field): FileAccess | undefined {
+  if (!item.isMapping) return undefined
+  const [uid, gid] = [item.get('uid').count(), item.get('gid').count()]
+  const mode = item.get('mode').mode()
   item.rejectOtherKeys()
-  return { mode, uid, gid }
+  if ((uid ?? gid ?? mode) === undefined) return undefined
+  return { mode: (mode ?? defaultAccess.mode) & 0o777, uid: uid ?? 0, gid: gid ?? 0 }
+}
+
+/**
+ * Docker Compose mounts the file itself. If everybody may read it, its owner and its write bits make no difference on a
+ * read-only mount. They are left out, so that the service does not restart when another user deploys it.
+ */
+function accessOfFile({ computer }: LoadedProject, path: string): FileAccess {
+  const own = computer.accessOf(path)
+  return own.mode & 0o004 ? { ...defaultAccess, mode: own.mode & 0o555 } : own
 }
 
 type Content = { kind: 'path'; path: string } | { kind: 'text'; text: string }

@@ -10,6 +10,7 @@ import {
   joinFields,
   type NetworkPlan,
   type ServiceContext,
+  taskSlotPlaceholder,
 } from './plan.ts'
 import { reportUnitProblem } from './unit-problems.ts'
 import type { Field } from './values.ts'
@@ -33,9 +34,11 @@ export function readNetworks(context: ServiceContext): void {
         : [['default', networks.get('default')] as const]
     const priorityOf = ([, field]: (typeof joined)[number]): number =>
       Number(field.get('priority').text() ?? 0)
-    for (const [key, field] of joined.toSorted((a, b) => priorityOf(b) - priorityOf(a))) {
-      joinNetwork(context, key, field, aliases)
-    }
+    // The first network gets `eth0` and `mac_address`. Docker Compose breaks a tie by name.
+    const sorted = joined.toSorted(
+      (a, b) => priorityOf(b) - priorityOf(a) || (a[0] < b[0] ? -1 : 1),
+    )
+    for (const [key, field] of sorted) joinNetwork(context, key, field, aliases)
   }
   addMode(context, service.get('pid'), 'pid')
   addMode(context, service.get('ipc'), 'ipc')
@@ -47,7 +50,7 @@ export function readNetworks(context: ServiceContext): void {
   readPorts(context)
 }
 
-/** The names of the service. Docker, or the leader in a spread project, adds those of each container. */
+/** The names of the service, and of each of its containers. In a spread project, the leader adds the latter. */
 function aliasesOf({ root, project, service, plan, isSpread }: ServiceContext): readonly string[] {
   const links = root
     .get('services')
@@ -60,6 +63,8 @@ function aliasesOf({ root, project, service, plan, isSpread }: ServiceContext): 
   // The service's full name in Swarm, and the value of `{{.Service.Name}}` here.
   const fullNames = [`${project.name}_${plan.name}`, `${project.name}-${plan.name}`]
   if (isSpread) return [...names, ...fullNames]
+  // The engine knows the container by another name than that of `--name`.
+  names.push(replicaNameOf(project.name, plan.name, taskSlotPlaceholder))
   if (!service.get('deploy').isSet) return names
   // Docker's name server knows `tasks.NAME` only in a swarm.
   return [...names, ...fullNames, ...[plan.name, ...fullNames].map((each) => `tasks.${each}`)]

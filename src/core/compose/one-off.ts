@@ -84,7 +84,7 @@ function copyOf(
     .filter((flag) => !replacedFlags.includes(flag.name) && !isDroppedCapability(flag, flags))
     // With the service's labels, a proxy would send the service's requests to the copy.
     .filter(({ name, value }) => name !== 'label' || !value?.startsWith(serviceLabelPrefix))
-    .map((flag) => (flag.name === 'network' ? withoutFields(flag, addressFields) : flag))
+    .map((flag) => (flag.name === 'network' ? withoutFields(flag, replicaFields) : flag))
     .map((flag) =>
       flag.name === 'network' && !usesAliases ? withoutFields(flag, aliasFields) : flag,
     )
@@ -122,7 +122,8 @@ function copyOf(
   }
 }
 
-const addressFields = /,ip6?=[^,]*/g
+/** The address and the name of one replica. */
+const replicaFields = /,ip6?=[^,]*|,alias=[^,]*\{\{\.Task\.Slot\}\}/g
 const aliasFields = /,alias=[^,]*/g
 
 const withoutFields = ({ name, value }: Flag, fields: RegExp): Flag => ({

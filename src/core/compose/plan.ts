@@ -213,13 +213,14 @@ export const swarmTemplateSpecifiers: Readonly<Record<string, string>> = {
 }
 export const swarmTemplatePattern =
   /\{\{\s*\.(Node\.Hostname|Node\.ID|Service\.Name|Task\.Name|Task\.Slot)\s*\}\}/g
-/** The flags in which Swarm replaces templates, and `--name`. */
+/** The flags in which Swarm replaces templates, and those that have the container's name. */
 export const flagsWithSwarmTemplates: ReadonlySet<string> = new Set([
   'hostname',
   'env',
   'volume',
   'mount',
   'name',
+  'network',
 ])
 export const taskSlotPlaceholder = '{{.Task.Slot}}'
 

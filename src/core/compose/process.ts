@@ -100,6 +100,8 @@ export function readProcess(context: ServiceContext): void {
   for (const [key, flag] of Object.entries(booleanFlags)) {
     if (service.get(key).boolean() === true) addFlag(context, service.get(key), flag)
   }
+  // Only this setting can be on by default, in the engine's configuration.
+  if (service.get('init').boolean() === false) addFlag(context, service.get('init'), 'init=false')
   readLabelFiles(context)
   for (const [key, flag] of Object.entries(mappingFlags)) addPairs(context, service.get(key), flag)
   for (const [key, why] of Object.entries(keysWithoutEffect)) service.get(key).warnIfSet(why)
@@ -216,7 +218,8 @@ function readEnvironment(context: ServiceContext): void {
   for (const [name, field] of environment.entries()) {
     const value = field.text() ?? lookupAt(project, field.at)(name)
     fromFiles.delete(name)
-    if (value !== undefined) addFlag(context, field, 'env', `${name}=${value}`)
+    // A name without a value removes the image's variable.
+    addFlag(context, field, 'env', value === undefined ? name : `${name}=${value}`)
   }
   const hidden: Variable[] = []
   for (const [name, value] of fromFiles) {

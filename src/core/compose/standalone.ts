@@ -40,6 +40,7 @@ export function planStandalone({
     hasOnlyComposeFile: true,
     read: (each) => (each === path ? utf8(text) : undefined),
     kindOf: (each) => (each === path ? 'file' : undefined),
+    accessOf: () => ({ mode: 0o444, uid: 0, gid: 0 }),
     list: () => [],
   }
   const files = { files: [fileName], envFiles: [], projectName: project }

@@ -80,7 +80,7 @@ function evaluate(expression: string, lookup: Lookup, at: SourceLocation, report
 }
 
 const assignment =
-  /(?:export[ \t]+)?([\w.[\]-]+)[ \t]*(?:[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\n]*))|(?=\n|$))/sy
+  /(?:export[ \t]+)?([\p{L}\p{N}_.[\]-]+)[ \t]*(?:[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\n]*))|(?=\n|$))/suy
 const escapes: Readonly<Record<string, string>> = {
   a: '\x07',
   b: '\b',
@@ -128,10 +128,11 @@ export function parseVariables(
         report,
       )
     const unescaped = doubleQuoted?.replaceAll(
-      /\\(.)/gs,
-      (all, letter: string) => escapes[letter] ?? all,
+      /\\(?:0([01][0-7]{2})|(.))/gs,
+      (all, octal: string | undefined, letter: string) =>
+        octal ? String.fromCodePoint(Number.parseInt(octal, 8)) : (escapes[letter] ?? all),
     )
-    const expandable = unescaped ?? plain?.replace(/[ \t]#.*$/, '').trimEnd()
+    const expandable = unescaped ?? plain?.replace(/ #.*$/s, '').trimEnd()
     const value =
       singleQuoted?.replaceAll("\\'", "'") ??
       (expandable === undefined ? lookup(name) : expand(expandable))

@@ -276,11 +276,17 @@ function toScalar(
   return { text: interpolate(text, lookup, at, report) }
 }
 
-/** As in YAML 1.1, a leading zero means octal. A number that would lose digits stays a string. */
+/**
+ * As in Docker Compose, `_` is ignored, and a leading zero means octal. A number stays a string if it would lose digits,
+ * or if Docker Compose would rewrite it with an exponent, as it does with the commit `1234e56`.
+ */
 function numberOf(text: string): number | undefined {
-  const digits = text.replace(/^0([0-7]+)$/, '0o$1')
-  if (!/^(?:0o[0-7]+|0x[0-9a-fA-F]+|[-+]?(?:0|[1-9]\d*)(?:\.\d+)?)$/.test(digits)) return undefined
-  return digits.length <= 15 ? Number(digits) : undefined
+  const [, sign, written = ''] = /^([-+]?)([\d.].*)$/.exec(text) ?? []
+  const digits = written.replaceAll('_', '').replace(/^0([0-7]+)$/, '0o$1')
+  const size = Number(digits)
+  const isWhole = /^(?:\d+$|0[box])/i.test(digits)
+  const isKept = isWhole ? Number.isSafeInteger(size) : size < 1e6 && (size >= 1e-4 || size === 0)
+  return digits === '' || !isKept ? undefined : sign === '-' ? -size : size
 }
 
 /** Escapes `$` as `$$`, so that reading the output as a Compose file gives the same values. */

@@ -40,6 +40,10 @@ export function projectFiles(workingDirectory = process.cwd()): ProjectFiles {
       kindOf(file) === 'file' || file === nullDevice
         ? orUnreadable(file, () => readFileSync(file))
         : undefined,
+    accessOf: (file) => {
+      const { mode, uid, gid } = orUnreadable(file, () => statSync(file))
+      return { mode: mode & 0o777, uid, gid }
+    },
     list: (directory) => orUnreadable(directory, () => readdirSync(directory)),
     realPath: (file) => {
       try {

@@ -51,9 +51,12 @@ t.test('a build that cannot run is refused', (t) => {
 
 t.test('a build gets a warning if another service builds its base image', (t) => {
   const warningsWith = (dockerfile: string) =>
-    compose('services: {base: {image: shop/base, build: base}, web: {build: web}}', {
-      files: { 'base/Dockerfile': 'FROM shop/base', 'web/Dockerfile': dockerfile },
-    }).warnings
+    compose(
+      'services: {base: {image: shop/base, build: base, pull_policy: build}, web: {build: web}}',
+      {
+        files: { 'base/Dockerfile': 'FROM shop/base', 'web/Dockerfile': dockerfile },
+      },
+    ).warnings
   t.match(warningsWith('FROM shop/base:latest'), [
     /web.build: .* comes from a registry, not from the build of base/,
   ])

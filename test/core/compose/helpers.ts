@@ -5,7 +5,7 @@ import type { MachineId } from '../../../src/base/ids.ts'
 import { firstUnitOf } from '../../../src/base/units/projects.ts'
 import type { LocalComputer } from '../../../src/base/units/projects.ts'
 import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts'
-import { resolvePath } from '../../../src/core/compose/paths.ts'
+import { relativePath, resolvePath } from '../../../src/core/compose/paths.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'
 import { planProject } from '../../../src/core/compose/project.ts'
 import { asSingleFile } from '../../../src/core/compose/single-file.ts'
@@ -17,6 +17,8 @@ import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 export interface Setup extends Partial<PlanOptions> {
   /** Keyed by path, relative to `/home/ana/shop`. A path that ends in `/` is an empty directory. */
   readonly files?: Readonly<Record<string, string>>
+  /** The permissions of files, if not 0644. All files belong to the user 1000 and the group 50. */
+  readonly modes?: Readonly<Record<string, number>>
   readonly shell?: Readonly<Record<string, string>>
   readonly load?: Partial<LoadOptions>
   /** `list` throws for this directory. */
@@ -25,7 +27,7 @@ export interface Setup extends Partial<PlanOptions> {
 
 const directory = '/home/ana/shop'
 
-function computerOf({ files = {}, shell = {}, unreadable }: Setup): LocalComputer {
+function computerOf({ files = {}, modes = {}, shell = {}, unreadable }: Setup): LocalComputer {
   const texts = new Map(
     Object.entries(files).map(([path, text]) => [
       `${resolvePath(directory, path)}${path.endsWith('/') ? '/' : ''}`,
@@ -42,6 +44,11 @@ function computerOf({ files = {}, shell = {}, unreadable }: Setup): LocalCompute
     homeDirectory: '/home/ana',
     read: (path) => (texts.has(path) ? utf8(texts.get(path) ?? '') : undefined),
     kindOf: (path) => (texts.has(path) ? 'file' : below(path).length > 0 ? 'directory' : undefined),
+    accessOf: (path) => ({
+      mode: modes[relativePath(directory, path)] ?? 0o644,
+      uid: 1000,
+      gid: 50,
+    }),
     list: (path) => {
       if (unreadable !== undefined && path === resolvePath(directory, unreadable))
         throw new Error('EACCES')

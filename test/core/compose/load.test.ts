@@ -124,7 +124,7 @@ secrets: {pin: {environment: PIN}}`,
       },
     },
   )
-  t.same(flags('env', 'db'), ['PIN=1234'])
+  t.same(flags('env', 'db'), ['PIN=1234', 'OUTER'])
   t.same(
     service('db').secrets.map(({ value }) => new TextDecoder().decode(value)),
     ['1234', 'COPY="1234"\n'],

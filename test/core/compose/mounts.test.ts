@@ -19,8 +19,10 @@ t.test(
       ['{type: bind, source: data, target: /d}', {}],
     ] as const) {
       const { flags, warnings } = mount(text, { files })
-      t.same([flags('volume'), warnings], [[`${dataVolume}:/d`], []], text)
+      t.same(flags('volume'), [`${dataVolume}:/d`], text)
+      t.match(joinLines(warnings), /^.* a volume that starts with the image's files in \/d$/, text)
     }
+    t.same(mount('"./data:/d"', { existingVolumes: new Set([dataVolume]) }).warnings, [])
     t.equal(
       new Set(
         mount('"./a/b:/x", "./a-b:/x2"')
@@ -112,7 +114,7 @@ t.test('a declared volume has the name that Docker Compose gives it', (t) => {
     /does not know the volume db, so it starts empty/,
   )
   t.same(declared('{driver_opts: {type: none, o: bind, device: ./data}}').flags('volume'), [
-    `${dataVolume}:/d:ro`,
+    `${dataVolume}:/d:ro,nocopy`,
   ])
   t.has(
     declared('{driver_opts: {type: nfs, o: "addr=nas,rw", device: ":/x"}}').container().HostConfig

@@ -8,7 +8,7 @@ t.test(
     web: {image: a, links: ["db:sql"]}
     db: {image: a, container_name: one-db}`)
     t.same(container('db').NetworkingConfig, {
-      EndpointsConfig: { shop_default: { Aliases: ['db', 'one-db', 'sql'] } },
+      EndpointsConfig: { shop_default: { Aliases: ['db', 'one-db', 'sql', 'shop-db-1'] } },
     })
     t.match(unitFile(), /^ExecStartPre=\/usr\/bin\/docker network create shop_default$/m)
     t.end()
@@ -126,8 +126,9 @@ t.test('a spread service has the names of Compose and Swarm, and a virtual addre
 t.test('a stack on one machine keeps the names that it has in Swarm', async (t) => {
   const { container, warnings } = composeWeb('deploy: {endpoint_mode: vip}')
   const names = ['web', 'shop_web', 'shop-web']
+  const tasks = names.map((each) => `tasks.${each}`)
   t.same(container().NetworkingConfig?.EndpointsConfig, {
-    shop_default: { Aliases: [...names, ...names.map((each) => `tasks.${each}`)] },
+    shop_default: { Aliases: ['web', 'shop-web-1', 'shop_web', 'shop-web', ...tasks] },
   })
   t.same(warnings, [])
 })

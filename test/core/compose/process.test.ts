@@ -61,6 +61,7 @@ t.test('the words of the entry point come before those of the command', (t) => {
 t.test('a variable without a value comes from the shell, or stays unset', (t) => {
   t.same(composeWeb('environment: [A, B, C=]', { shell: { A: 'shell' } }).container().Env, [
     'A=shell',
+    'B',
     'C=',
   ])
   t.end()

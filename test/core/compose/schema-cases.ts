@@ -364,7 +364,7 @@ const surroundings: Readonly<Record<string, Readonly<Record<string, string>>>> =
   'blkio_config.weight_device': {
     blkio_config: '{weight_device: [{path: /dev/loop0, weight: 100}]}',
   },
-  build: { build: '{context: .}' },
+  build: { build: '{context: .}', pull_policy: 'build' },
   'build.secrets[]': { 'build.secrets': '[{source: one}]', '/secrets': twoFiles },
   'build.ulimits': { 'build.ulimits.*': '{soft: 1000, hard: 2000}' },
   configs: { configs: '[{source: one}]', '/configs': twoFiles },

@@ -18,7 +18,7 @@ ExecStart=/usr/bin/docker run \\
   --name shop-web-%i \\
   --label com.docker.compose.project=shop \\
   --label com.docker.compose.service=web \\
-  --network name=shop_default,alias=web \\
+  --network name=shop_default,alias=web,alias=shop-web-%i \\
   --publish 80 \\
   nginx echo "5%% of $$A"
 

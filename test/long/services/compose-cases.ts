@@ -263,7 +263,7 @@ services:
 t.test('a confined service waits for an external secret, and reads it', async (t) => {
   const vault = project('vault')
   await vault.write('pin.txt', 'canary-4711\n')
-  await vault.run('chmod 600 pin.txt')
+  await vault.run('chmod 600 pin.txt && chown 1000 pin.txt')
   await vault.write(
     'compose.yaml',
     `services:

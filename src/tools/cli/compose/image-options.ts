@@ -1,4 +1,4 @@
-/** `--pull` and `--no-build`, which override the keys `pull_policy` and `build` of every service. */
+/** `--pull`, `--build` and `--no-build`, which override the keys `pull_policy` and `build` of every service. */
 import type { LoadedProject } from '../../../core/compose/load.ts'
 import { mappingOf, type Value } from '../../../core/compose/values.ts'
 import type { ServiceSpec } from '../../../node/api/projects/response-schemas.ts'
@@ -24,11 +24,12 @@ export function withImageOptions(
   deployed: readonly ServiceSpec[],
 ): LoadedProject {
   const services = loaded.root.entries.get('services')
-  if (services?.kind !== 'mapping' || (pull === 'policy' && build !== false)) return loaded
+  if (services?.kind !== 'mapping' || (pull === 'policy' && build === undefined)) return loaded
   const override = (name: string, service: Value): Value => {
     if (service.kind !== 'mapping') return service
     const keys = new Map(service.entries)
-    if (pull !== 'policy') keys.set('pull_policy', { kind: 'scalar', at: service.at, text: pull })
+    const text = build === true && keys.has('build') ? 'build' : pull
+    if (text !== 'policy') keys.set('pull_policy', { kind: 'scalar', at: service.at, text })
     const image = keys.get('image')
     const builtName = deployed.find((each) => each.name === name)?.builtImageName
     if (build === false && image?.kind === 'scalar' && image.text !== builtName)
