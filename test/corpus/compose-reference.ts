@@ -8,16 +8,30 @@ type ByName<T> = Readonly<Record<string, T>>
 /** The keys of `docker compose config --format json` that are compared. */
 export interface Reference {
   readonly services: ByName<ReferenceService>
-  readonly secrets?: ByName<{ readonly name: string; readonly external?: boolean }>
-  readonly volumes?: ByName<{ readonly driver?: string; readonly driver_opts?: object }>
+  readonly secrets?: ByName<Declared>
+  readonly volumes?: ByName<Declared & { readonly driver?: string; readonly driver_opts?: object }>
   readonly configs?: Reference['secrets']
-  readonly networks?: Reference['secrets']
+  readonly networks?: ByName<
+    Declared & { readonly driver?: string; readonly ipam?: { readonly config?: unknown } }
+  >
+}
+
+interface Declared {
+  readonly name: string
+  readonly external?: boolean
 }
 
 export interface ReferenceService {
   readonly image?: string
   readonly container_name?: string
+  readonly hostname?: string
   readonly user?: string
+  readonly init?: boolean
+  readonly pid?: string
+  readonly scale?: number
+  readonly links?: readonly string[]
+  readonly secrets?: readonly { readonly source: string; readonly target?: string }[]
+  readonly configs?: ReferenceService['secrets']
   readonly entrypoint?: readonly string[] | null
   readonly command?: readonly string[] | null
   readonly environment?: ByName<string | null>
