@@ -227,7 +227,7 @@ export class RunningNode {
       core: () => this.#startedCore(),
       clock: this.#clock,
       log: this.#log,
-      syslog: systemSyslog(),
+      syslog: systemSyslog(config.stateDirectory),
     })
     this.#transfers = new Transfers({
       machineId: files.machineId,

@@ -1,9 +1,10 @@
-/** Implements `ports/Syslog` with UDP (RFC 5426), TCP (RFC 6587, octet counting) and TLS (RFC 5425). */
+/** Implements `ports/Syslog` with UDP (RFC 5426), TCP (RFC 6587) and TLS (RFC 5425). */
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { addAbortSignal } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import {
   connect as connectTls,
   createSecureContext,
@@ -13,13 +14,22 @@ import {
 } from 'node:tls'
 import type { SyslogServer } from '../base/logs/syslog.ts'
 import type { Syslog, SyslogConnection } from '../ports/network/syslog.ts'
+import { unacknowledgedBytes } from './sockets/unacknowledged.ts'
 
-/** The time limit for a connection attempt, and for a write to a server that does not read. */
+/** The time limit for a connection attempt, and for a write that the server does not acknowledge. */
 const timeoutMs = 30_000
+/**
+ * The time that a server gets to refuse a new sender. A full syslog-ng accepts the connection and then closes it, and a
+ * closed UDP port answers only the first datagram.
+ */
+const refusalMs = 1000
+/** The same for each later write over UDP, and the longest pause between two checks for TCP's acknowledgement. */
+const pollMs = 16
 /** Longer messages are truncated. This is the default limit of rsyslog, which would split longer messages. */
 const messageBytesMax = 8096
 
-export function systemSyslog(): Syslog {
+/** See `loadKoffi` for `codeDirectory`. */
+export function systemSyslog(codeDirectory: string): Syslog {
   let trust: SecureContext | undefined
   // The context is cached, because parsing all CAs is slow, and a server that is down is retried every second.
   const trustedCas = (): SecureContext =>
@@ -27,10 +37,12 @@ export function systemSyslog(): Syslog {
       ca: [...getCACertificates('default'), ...getCACertificates('system')],
     }))
   return {
-    connect: (server, signal) =>
-      server.protocol === 'udp'
-        ? openDatagrams(server, signal)
-        : openStream(server, trustedCas, signal),
+    connect: async (server, signal) => {
+      if (server.protocol === 'udp') return openDatagrams(server, signal)
+      const socket = await openStream(server, trustedCas, signal)
+      const frame = server.framing === 'newline' ? frameWithNewline : frameWithLength
+      return { send: (messages) => write(socket, messages.flatMap(frame), codeDirectory) }
+    },
   }
 }
 
@@ -42,13 +54,24 @@ function encode(message: string): Buffer {
   return bytes.subarray(0, end)
 }
 
+function frameWithLength(message: string): Buffer[] {
+  const bytes = encode(message)
+  return [Buffer.from(`${bytes.length} `), bytes]
+}
+
+/** syslog-ng ends a message at NUL too. Both characters are written as rsyslog writes them. */
+const frameWithNewline = (message: string): Buffer[] => [
+  encode(message.replaceAll('\n', '#012').replaceAll('\0', '#000')),
+  Buffer.from('\n'),
+]
+
 async function openDatagrams(server: SyslogServer, signal: AbortSignal): Promise<SyslogConnection> {
   const { address, family } = await lookup(server.host)
   signal.throwIfAborted()
   const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', signal })
-  // If nothing listens on the port, the socket reports an error only after a datagram was lost. So the error is
-  // saved, and the next `send` throws it.
+  // If nothing listens on the port, the socket reports an error only after a datagram was lost.
   let failure: Error | undefined
+  let waitMs = refusalMs
   socket.on('error', (error) => (failure = error))
   socket.connect(server.port, address)
   await once(socket, 'connect', { signal })
@@ -58,8 +81,10 @@ async function openDatagrams(server: SyslogServer, signal: AbortSignal): Promise
     })
   return {
     send: async (messages) => {
-      if (failure !== undefined) throw failure
       await Promise.all(messages.map(sendOne))
+      await sleep(waitMs, undefined, { signal })
+      waitMs = pollMs
+      if (failure !== undefined) throw failure
     },
   }
 }
@@ -68,13 +93,13 @@ async function openStream(
   server: SyslogServer,
   trustedCas: () => SecureContext,
   signal: AbortSignal,
-): Promise<SyslogConnection> {
+): Promise<Socket> {
   const { protocol, host, port, fingerprint } = server
   const socket = addAbortSignal(
     signal,
     protocol === 'tls' ? openTls(server, trustedCas) : connect(port, host),
   )
-  // `once` and the callbacks of writes report the errors.
+  // `once` and `requireOpen` report the errors.
   socket.on('error', () => undefined)
   socket.on('timeout', () => socket.destroy(new Error(`no progress within ${timeoutMs} ms`)))
   // Without reading, the socket would not notice that the server has closed the connection.
@@ -82,7 +107,13 @@ async function openStream(
   await once(socket, protocol === 'tls' ? 'secureConnect' : 'connect')
   socket.setTimeout(0)
   if (fingerprint !== undefined) requireFingerprint(socket as TLSSocket, fingerprint)
-  return { send: (messages) => write(socket, messages) }
+  await sleep(refusalMs, undefined, { signal })
+  requireOpen(socket, 'the server has closed the new connection; it may have too many')
+  return socket
+}
+
+function requireOpen(socket: Socket, reason = 'the server has closed the connection'): void {
+  if (!socket.writable) throw socket.errored ?? new Error(reason)
 }
 
 const openTls = (
@@ -105,13 +136,14 @@ function requireFingerprint(socket: TLSSocket, expected: string): void {
   throw new Error(`the certificate of the server has the fingerprint ${actual}, not ${expected}`)
 }
 
-function write(socket: Socket, messages: readonly string[]): Promise<void> {
-  const frames = messages.map(encode).flatMap((bytes) => [Buffer.from(`${bytes.length} `), bytes])
-  return new Promise((resolve, reject) => {
-    socket.setTimeout(timeoutMs).write(Buffer.concat(frames), (error) => {
-      socket.setTimeout(0)
-      if (error) reject(error)
-      else resolve()
-    })
-  })
+/** Resolves when the server's kernel has acknowledged all bytes. */
+async function write(socket: Socket, parts: Buffer[], codeDirectory: string): Promise<void> {
+  requireOpen(socket)
+  await new Promise((resolve) => socket.setTimeout(timeoutMs).write(Buffer.concat(parts), resolve))
+  for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, pollMs)) {
+    requireOpen(socket)
+    if (unacknowledgedBytes(codeDirectory, socket) === 0) break
+    await sleep(pauseMs)
+  }
+  socket.setTimeout(0)
 }

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
-import { type AddressInfo, createServer } from 'node:net'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
 import path from 'node:path'
 import { getCACertificates, setDefaultCACertificates } from 'node:tls'
 import t from 'tap'
@@ -76,7 +76,8 @@ t.teardown(() => {
 
 const waitFor = <T>(what: string, check: () => Promise<T | undefined>): Promise<T> =>
   until(systemClock(), { what, timeoutMs: 30_000 }, check)
-const connect = (url: string) => systemSyslog().connect(parseSyslogServer(url)!, stop.signal)
+const connect = (url: string) =>
+  systemSyslog(directory).connect(parseSyslogServer(url)!, stop.signal)
 const { fingerprint256 } = new X509Certificate(await readFile(certificate))
 const pinnedUrl = `tls://127.0.0.1:${tlsPort}?sha256=${fingerprint256}`
 await waitFor('rsyslog listens', () => connect(pinnedUrl).catch(() => undefined))
@@ -91,9 +92,14 @@ const message = (appName: string, text: string): string =>
     text,
   })
 
-for (const url of [`udp://127.0.0.1:${port}`, `tcp://127.0.0.1:${port}`, pinnedUrl]) {
-  const protocol = url.slice(0, 3)
-  t.test(`rsyslog parses the messages that are sent over ${protocol}`, async (t) => {
+const urls = {
+  udp: `udp://127.0.0.1:${port}`,
+  tcp: `tcp://127.0.0.1:${port}`,
+  lines: `tcp://127.0.0.1:${port}?framing=newline`,
+  tls: pinnedUrl,
+}
+for (const [protocol, url] of Object.entries(urls)) {
+  t.test(`rsyslog parses the messages that are sent as ${protocol}`, async (t) => {
     const unit = `${protocol}@1.service`
     const texts = ['größer', 'two\nlines', '€'.repeat(5000), 'last']
     await (await connect(url)).send(texts.map((text) => message(unit, text)))
@@ -121,15 +127,30 @@ t.test('a server is refused unless its certificate is pinned or has a trusted CA
   await t.rejects(connect(`tls://localhost:${tlsPort}`), { code: 'ERR_TLS_CERT_ALTNAME_INVALID' })
 })
 
-t.test('sending fails after the server has ended', async (t) => {
-  const connections = [
-    await connect(`tcp://127.0.0.1:${port}`),
-    await connect(`udp://127.0.0.1:${port}`),
-  ]
+t.test('a server that closes each new connection is not connected', async (t) => {
+  const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.teardown(() => void server.close())
+  await t.rejects(connect(`tcp://127.0.0.1:${(server.address() as AddressInfo).port}`))
+})
+
+t.test('messages count as sent only when the server has acknowledged them', async (t) => {
+  const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.teardown(() => void server.close())
+  const accepted = once(server, 'connection')
+  const connection = await connect(`tcp://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  const [socket] = (await accepted) as [Socket]
+  // The sender's buffer takes these 800 kB, but the buffer of a server that does not read is smaller.
+  const refused = t.rejects(connection.send(Array.from({ length: 100 }, () => 'x'.repeat(8000))))
+  await new Promise(setImmediate)
+  socket.resetAndDestroy()
+  await refused
+})
+
+t.test('the first message after the end of the server does not count as sent', async (t) => {
+  const connections = await Promise.all([connect(urls.tcp), connect(urls.udp)])
   rsyslog.kill('SIGKILL')
   await once(rsyslog, 'exit')
-  for (const connection of connections) {
-    const send = () => connection.send([message('late', 'text')]).catch((error: unknown) => error)
-    t.ok(await waitFor('sending fails', send))
-  }
+  for (const connection of connections) await t.rejects(connection.send([message('late', 'text')]))
 })

@@ -366,7 +366,8 @@ export const settingsList: readonly Setting[] = [
   },
   {
     name: 'syslog',
-    values: 'off, udp://HOST[:PORT], tcp://HOST[:PORT], tls://HOST[:PORT][?sha256=FINGERPRINT]',
+    values:
+      'off, udp://HOST[:PORT], tcp://HOST[:PORT][?framing=newline], tls://HOST[:PORT][?sha256=FINGERPRINT]',
     description: 'syslog server to which every machine sends the output of its units',
     read: ({ syslog = 'off' }) => syslog,
     withValue: (settings, text) => {

@@ -29,8 +29,8 @@ import type { SentLine, SyslogProgress } from './syslog-progress.ts'
  * counted, and may take the same amount of memory again.
  */
 const queueSizeMax = 4 * 1024 * 1024
-/** The size of the lines in one write. */
-const writeSizeMax = 32_768
+/** The size of the lines in one write. Each write waits for a round trip, so this limits the throughput. */
+const writeSizeMax = 65_536
 const retryMs = 1000
 /** The pause after the engine has refused to read a container, for example because of its log driver. */
 const refusedMs = 60_000

@@ -109,7 +109,7 @@ t.test('lines are queued while the server is down, and dropped lines are counted
   t.equal(texts().at(-1), `${dropped} lines were dropped, because this server was down or too slow`)
 })
 
-t.test('the setting names a protocol, a host, and an optional port and fingerprint', async (t) => {
+t.test('the setting names a protocol, a host, and a port and options', async (t) => {
   t.same(parseSyslogServer('udp://logs.example'), {
     protocol: 'udp',
     host: 'logs.example',
@@ -120,7 +120,13 @@ t.test('the setting names a protocol, a host, and an optional port and fingerpri
     port: 6514,
     fingerprint: 'ab'.repeat(32),
   })
+  t.match(parseSyslogServer(`tls://a?framing=newline&sha256=${'a'.repeat(64)}`), {
+    framing: 'newline',
+    fingerprint: 'a'.repeat(64),
+  })
   const bad = [
+    'udp://a?framing=newline',
+    'tcp://a?framing=lines',
     'logs.example',
     'http://a',
     'udp://a:0',
