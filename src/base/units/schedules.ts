@@ -30,6 +30,16 @@ export const scheduleLimits = {
   running: 20,
 } as const
 
+/** In Debian's cron, both the day and the weekday must match if one of them begins with `*`. Here, a step does not do that. */
+export function cronWarnings(expression: string): string[] {
+  const [day = '', , weekday = ''] = expression.trim().split(/\s+/).slice(-3)
+  const isRestricted = [day, weekday].every((field) => !/^([*?]$|\+)/.test(field))
+  if (!isRestricted || !(day.startsWith('*') || weekday.startsWith('*'))) return []
+  return [
+    `"${expression}" runs when the day or the weekday matches. To require both, as Debian's cron does here, write the weekday as +${weekday}`,
+  ]
+}
+
 /** For example `2027-03-28T01:00:00Z`. */
 export const utcText = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`
 

@@ -1,6 +1,6 @@
 /** `x-schedule`: the service has no containers of its own, and runs as a job at the times of a cron expression. */
 import { jobLimits } from '../../base/units/jobs.ts'
-import { missedPolicies, type ServiceSchedule } from '../../base/units/schedules.ts'
+import { cronWarnings, missedPolicies, type ServiceSchedule } from '../../base/units/schedules.ts'
 import { nearestWord } from '../../base/text/nearest.ts'
 import type { ServiceContext } from './plan.ts'
 import { durationMs } from './process.ts'
@@ -19,6 +19,7 @@ export function readSchedule({ service, plan }: ServiceContext): void {
   if (!cron)
     return field.error('expected a cron expression such as "0 3 * * *", alone or as "cron"')
   plan.schedule = { cron, ...(field.isMapping && readSettings(field)) }
+  for (const warning of cronWarnings(cron)) field.warn(warning)
   if (plan.replicas !== 1)
     field.error('a scheduled service runs one container at a time. Remove its replicas or its mode')
   if (plan.restart.policy !== 'no')

@@ -22,6 +22,10 @@ t.test('the long form has the settings of the schedule and of its jobs', async (
   })
 })
 
+t.test("days that Debian's cron combines differently get a warning", async (t) => {
+  t.match(composeWeb('x-schedule: "0 3 */2 * 1"').warnings, [/x-schedule: .* \+1/])
+})
+
 t.test('compose job runs a scheduled service once, without its schedule', async (t) => {
   const { plan, service } = composeWeb('x-schedule: "@daily"')
   const options = { job: 'now', command: [], flags: [], skipsDependencies: false, isAlone: false }

@@ -1,6 +1,10 @@
 /** The routes of schedules. docs/schedules.md explains them for users. */
 import { JangadaError } from '../../../base/errors.ts'
-import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
+import {
+  cronWarnings,
+  scheduledJobName,
+  scheduleNamePattern,
+} from '../../../base/units/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
 import {
   type ScheduleRecord,
@@ -129,7 +133,9 @@ const putRoute = (context: ApiContext): Route =>
         await requireCapacity(timeSlicedReader(context), [{ name, settings }])
         return decidePut(context, { name, settings, ...job }, found)
       })
-      return { schedule: await readScheduleRow(store, schedule, clock.wallMs()), warnings }
+      const row = await readScheduleRow(store, schedule, clock.wallMs())
+      const aboutCron = cronWarnings(body.cron).map((reason) => ({ file: name, line: 0, reason }))
+      return { schedule: row, warnings: [...warnings, ...aboutCron] }
     },
   })
 

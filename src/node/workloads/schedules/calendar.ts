@@ -55,12 +55,25 @@ const expressionError = (expression: string, problem: string): JangadaError =>
     },
   )
 
+/**
+ * `Intl` also accepts offsets, and old names of Java that tzdata lacks. Those are traps: BST is Bangladesh, and AST is
+ * Alaska.
+ */
+const notInTzdata =
+  /^(?:[^a-z]|SystemV\/|US\/Pacific-New$|Canada\/East-Sask|(?!CET|EET|EST|GMT|HST|MET|MST|PRC|ROC|ROK|UCT|UTC|WET)\w{3}$)/i
+
 function requireTimeZone(timeZone: string): void {
+  if (isKnownToIntl(timeZone) && !notInTzdata.test(timeZone)) return
+  throw new JangadaError('JGD_BAD_REQUEST', `${JSON.stringify(timeZone)} is not a time zone`, {
+    hint: 'use a name such as Europe/Lisbon or UTC: see "timedatectl list-timezones"',
+  })
+}
+
+function isKnownToIntl(timeZone: string): boolean {
   try {
     new Intl.DateTimeFormat('en-US', { timeZone }).resolvedOptions()
+    return true
   } catch {
-    throw new JangadaError('JGD_BAD_REQUEST', `${JSON.stringify(timeZone)} is not a time zone`, {
-      hint: 'use a name such as Europe/Lisbon or UTC: see "timedatectl list-timezones"',
-    })
+    return false
   }
 }

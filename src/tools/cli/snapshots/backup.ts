@@ -2,7 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
-import { utcText } from '../../../base/units/schedules.ts'
+import { cronWarnings, utcText } from '../../../base/units/schedules.ts'
 import type {
   AddedBackupTarget,
   BackupSource,
@@ -140,6 +140,7 @@ const add = defineCommand({
       keep[period] = args[`keep-${period}`] ?? keep[period]
     const settings = { cron, timeZone, keep, volumes, excluded }
     const added = await node.addBackupTarget({ source, settings })
+    args.environment.stderr(cronWarnings(cron).map((reason) => `warning: ${reason}`))
     printResult(args, added, addedLines(added))
   },
 })

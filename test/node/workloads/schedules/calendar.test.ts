@@ -3,7 +3,7 @@
  * at 01:00 UTC. The "gap" is the local time that is skipped when daylight saving time begins.
  */
 import t from 'tap'
-import { utcText } from '../../../../src/base/units/schedules.ts'
+import { cronWarnings, utcText } from '../../../../src/base/units/schedules.ts'
 import { parseCalendar } from '../../../../src/node/workloads/schedules/calendar.ts'
 
 const lisbon = 'Europe/Lisbon'
@@ -111,7 +111,33 @@ t.test('an impossible date never matches, and invalid input is refused', async (
     parseCalendar({ cron: '* * *', timeZone: 'UTC' }),
     /five or six fields, and has 3/,
   )
-  for (const timeZone of ['', 'Europe/Lisboa']) {
+  for (const timeZone of ['', 'Europe/Lisboa', 'BST', 'ast', 'IST', 'SystemV/EST5', '+01:00']) {
     await t.rejects(parseCalendar({ cron: '@daily', timeZone }), /is not a time zone/)
   }
 })
+
+t.test('the short and the old names of tzdata are time zones', async (t) => {
+  for (const timeZone of ['utc', 'CET', 'EST', 'PRC', 'GB', 'EST5EDT', 'Etc/GMT+1', 'US/Pacific'])
+    await t.resolves(parseCalendar({ cron: '@daily', timeZone }), timeZone)
+})
+
+t.test(
+  "days that Debian's cron combines differently get a warning whose advice works",
+  async (t) => {
+    for (const cron of [
+      '0 0 */2 * *',
+      '0 0 * * */2',
+      '0 0 13 * fri',
+      '0 0 */2 * +1',
+      '*/5 * * * * 1',
+      '@daily',
+    ])
+      t.same(cronWarnings(cron), [], cron)
+    const nextInDebian = { '0 0 1-7 * */7': '2027-02-07', '0 0 0 */2 * 1': '2027-01-11' }
+    for (const [cron, day] of Object.entries(nextInDebian)) {
+      const advised = cron.replace(/\S+$/, cronWarnings(cron)[0]?.split(' ').at(-1) ?? '')
+      const calendar = await parseCalendar({ cron: advised, timeZone: 'UTC' })
+      t.equal(calendar.next(Date.parse('2027-01-04')), Date.parse(day), advised)
+    }
+  },
+)

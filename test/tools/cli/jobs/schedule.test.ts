@@ -27,6 +27,8 @@ t.test('a schedule is created, listed, paused, replaced and removed', async (t) 
   t.match(await create('--keep 3'), { err: /exists already.*--replace/s })
   t.match(await create('--replace'), { out: 'The schedule load is paused\n' })
   t.match(await jangada('job schedule resume load'), { out: /03:30:00 UTC/ })
+  const everyOtherDay = ['job', 'schedule', 'add', 'load', '--replace', '--cron', '0 0 */2 * 1']
+  t.match(await jangada(everyOtherDay), { code: 0, err: /^warning: load: .* \+1$/m })
   t.match(await jangada('job schedule rm load'), { out: 'Removed the schedule load\n' })
   t.match(await jangada('job schedule rm load'), { err: /has no schedule load/ })
 })
