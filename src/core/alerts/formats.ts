@@ -1,8 +1,8 @@
 /** Renders a notification for each kind of receiver. */
-import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { toHex, utf8, utf8Length } from '../../base/encoding/bytes.ts'
 import { escapeControlCharacters } from '../../base/text/control-characters.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
-import { listNames } from '../../base/text/text.ts'
+import { cutText, listNames } from '../../base/text/text.ts'
 import type { AlertRecord, NotificationRecord } from '../records/schemas/alert.ts'
 
 export interface Envelope {
@@ -11,21 +11,53 @@ export interface Envelope {
   readonly receiver: string
   /** The web page of the node that sends the notification. */
   readonly url: string
+  /** The size limit of the notification, as JSON. */
+  readonly maxBytes: number
 }
 
-/** A Slack message or email has the full description of this many alerts, and only the summaries of the others. */
+/** By default, ntfy refuses a body of 4,096 bytes. One alert with shortened texts fits into this size. */
+export const defaultNotificationBytes = 4000
+
+/** A Slack message or email has the description of at most this many alerts. It names or counts the others. */
 const explainedMax = 5
 /** Go's zero time, with which Alertmanager says that an alert has not ended. */
 const notEnded = '0001-01-01T00:00:00Z'
+
+/** Renders the first `shown` alerts in full, and says how many others there are. */
+type Format<T> = (notification: NotificationRecord, envelope: Envelope, shown: number) => T
+
+/** Shows as many alerts as fit into `maxBytes`. If even one is too large, its texts are shortened. */
+const bounded =
+  <T>(format: Format<T>, shownMax = Infinity) =>
+  (whole: NotificationRecord, envelope: Envelope): T => {
+    let [notification, shown] = [whole, Math.min(whole.alerts.length, shownMax)]
+    for (let lengthMax = 512; ;) {
+      const rendered = format(notification, envelope, shown)
+      const share = envelope.maxBytes / utf8Length(JSON.stringify(rendered))
+      if (share >= 1 || lengthMax < 16) return rendered
+      if (shown > 1) shown = Math.min(shown - 1, Math.ceil(shown * share))
+      else [notification, lengthMax] = [shortened(whole, lengthMax), lengthMax / 2]
+    }
+  }
+
+const shortened = (notification: NotificationRecord, lengthMax: number): NotificationRecord => ({
+  ...notification,
+  title: cutText(notification.title, lengthMax),
+  alerts: notification.alerts.map((alert) => ({
+    ...alert,
+    summary: cutText(alert.summary, lengthMax),
+    description: cutText(alert.description, lengthMax),
+  })),
+})
 
 /**
  * Alertmanager's webhook payload, version 4
  * (https://prometheus.io/docs/alerting/latest/configuration/#webhook_config). Unlike Alertmanager, Jangada lists only
  * the alerts that have changed, so a receiver should track alerts by their fingerprints.
  */
-export function alertmanagerPayload(notification: NotificationRecord, envelope: Envelope) {
+export const alertmanagerPayload = bounded((notification, envelope, shown) => {
   const { rule, status, title, atMs } = notification
-  const alerts = notification.alerts.map((alert) => ({
+  const alerts = notification.alerts.slice(0, shown).map((alert) => ({
     status,
     labels: labelsOf(alert, envelope),
     annotations: { summary: alert.summary, description: alert.description },
@@ -37,7 +69,7 @@ export function alertmanagerPayload(notification: NotificationRecord, envelope: 
   return {
     version: '4',
     groupKey: `{}:{alertname="${rule}", cluster="${envelope.clusterId}"}`,
-    truncatedAlerts: 0,
+    truncatedAlerts: notification.alerts.length - shown,
     status,
     receiver: envelope.receiver,
     groupLabels: { alertname: rule, cluster: envelope.clusterId },
@@ -46,7 +78,7 @@ export function alertmanagerPayload(notification: NotificationRecord, envelope: 
     externalURL: envelope.url,
     alerts,
   }
-}
+})
 
 type Labels = Readonly<Record<string, string>>
 
@@ -65,7 +97,7 @@ const commonEntries = ([first = {}, ...others]: readonly Labels[]): Labels =>
   )
 
 /** The payload of Slack's incoming webhooks, which Mattermost and Rocket.Chat accept too. */
-export function slackPayload(notification: NotificationRecord, envelope: Envelope) {
+export const slackPayload = bounded((notification, envelope, shown) => {
   const isCritical = notification.alerts.some(({ severity }) => severity === 'critical')
   const firingColour = isCritical ? 'danger' : 'warning'
   return {
@@ -73,21 +105,24 @@ export function slackPayload(notification: NotificationRecord, envelope: Envelop
     attachments: [
       {
         color: notification.status === 'resolved' ? 'good' : firingColour,
-        text: escapeForSlack(paragraphsOf(notification).join('\n\n')),
+        text: escapeForSlack(paragraphsOf(notification, shown).join('\n\n')),
         footer: footerOf(notification, envelope),
       },
     ],
   }
-}
+}, explainedMax)
 
 /** Slack reads `<…>` as a link or a mention, and condition messages come from workers, which are not trusted. */
 const escapeForSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
 
-export const emailContent = (notification: NotificationRecord, envelope: Envelope) => ({
-  subject: headlineOf(notification),
-  text: `${[...paragraphsOf(notification), footerOf(notification, envelope)].join('\n\n')}\n`,
-})
+export const emailContent = bounded(
+  (notification, envelope, shown) => ({
+    subject: headlineOf(notification),
+    text: `${[...paragraphsOf(notification, shown), footerOf(notification, envelope)].join('\n\n')}\n`,
+  }),
+  explainedMax,
+)
 
 const headlineOf = ({ status, title }: NotificationRecord): string =>
   `[${status.toUpperCase()}] ${escapeControlCharacters(title)}`
@@ -95,16 +130,16 @@ const headlineOf = ({ status, title }: NotificationRecord): string =>
 const footerOf = ({ rule }: NotificationRecord, { clusterId, url }: Envelope): string =>
   `${rule} in the cluster ${clusterId.slice(0, 8)}, ${url}`
 
-function paragraphsOf({ status, alerts }: NotificationRecord): string[] {
+function paragraphsOf({ status, alerts }: NotificationRecord, shown: number): string[] {
   const names = (some: readonly AlertRecord[]): string =>
     listNames(
       some.map(({ summary }) => summary),
       '; ',
     )
   if (status === 'resolved') return [escapeControlCharacters(`This is over: ${names(alerts)}.`)]
-  const others = alerts.slice(explainedMax)
+  const others = alerts.slice(shown)
   return [
-    ...alerts.slice(0, explainedMax).map(({ description }) => description),
+    ...alerts.slice(0, shown).map(({ description }) => description),
     ...(others.length > 0 ? [`Also: ${names(others)}. To list all: jangada alerts`] : []),
   ].map(escapeControlCharacters)
 }

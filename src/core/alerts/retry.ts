@@ -12,12 +12,16 @@ export const attemptsMax = 80
  * password.
  */
 export const refusedAttemptsMax = 9
+const attemptsByFailure = { unavailable: attemptsMax, refused: refusedAttemptsMax, partial: 1 }
 
 /**
  * The pause after `attempts` failures. It doubles with each failure. Undefined if the notification is given up.
- * `isRefused`: the last response says that the request itself is wrong, like HTTP 404 or SMTP 535.
+ * A message that has reached some of its recipients is not sent again, because they would get it at each attempt.
  */
-export function retryPauseMs(attempts: number, isRefused: boolean): number | undefined {
-  if (attempts >= (isRefused ? refusedAttemptsMax : attemptsMax)) return undefined
+export function retryPauseMs(
+  attempts: number,
+  failure: keyof typeof attemptsByFailure,
+): number | undefined {
+  if (attempts >= attemptsByFailure[failure]) return undefined
   return Math.min(pauseMsMax, firstPauseMs * 2 ** (attempts - 1))
 }

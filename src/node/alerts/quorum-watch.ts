@@ -163,7 +163,7 @@ async function deliver(
     if (result?.kind === 'accepted') return true
     if (result)
       log.warn('cannot send a notification', { receiver: name, reason: result.reason, attempts })
-    const pauseMs = retryPauseMs(attempts, result?.kind === 'refused')
+    const pauseMs = retryPauseMs(attempts, result?.kind ?? 'unavailable')
     if (pauseMs === undefined) return true
     await sleep(clock, pauseMs, signal)
   }

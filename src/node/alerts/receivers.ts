@@ -6,6 +6,7 @@
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
+import { defaultNotificationBytes } from '../../core/alerts/formats.ts'
 import type { ReceiverRecord } from '../../core/records/schemas/alert.ts'
 import { deliveries, receivers } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -28,6 +29,12 @@ const namePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/
 const url = (description: string) => Type.String({ maxLength: 4096, description })
 /** A bare address. The pattern keeps out line breaks, and commas that would add recipients. */
 const address = Type.String({ maxLength: 254, pattern: '^[^\\s@,;:<>()"]+@[^\\s@,;:<>()"]+$' })
+const maxBytes = Type.Optional(
+  Type.Integer({
+    minimum: defaultNotificationBytes,
+    description: `The size limit of a notification. The default is ${defaultNotificationBytes}.`,
+  }),
+)
 
 export const receiverSettingsSchema = Type.Union(
   [
@@ -36,6 +43,7 @@ export const receiverSettingsSchema = Type.Union(
         description: "`webhook` gets the payload of Alertmanager's webhooks.",
       }),
       url: url('An http or https URL. It may contain a user and a password. No response shows it.'),
+      maxBytes,
     }),
     Type.Object({
       kind: Type.Literal('email'),
@@ -48,6 +56,7 @@ export const receiverSettingsSchema = Type.Union(
       ),
       from: address,
       to: Type.Array(address, { minItems: 1, maxItems: 16 }),
+      maxBytes,
     }),
   ],
   { title: 'ReceiverSettings' },
@@ -110,10 +119,11 @@ export async function saveReceiver(
 }
 
 function withoutUnknownFields(settings: ReceiverSettings): ReceiverSettings {
-  if (settings.kind !== 'email') return { kind: settings.kind, url: settings.url }
+  const common = { url: settings.url, ...(settings.maxBytes && { maxBytes: settings.maxBytes }) }
+  if (settings.kind !== 'email') return { kind: settings.kind, ...common }
   const { kind, login, from, to } = settings
   const known = login && { login: { username: login.username, password: login.password } }
-  return { kind, url: settings.url, from, to, ...known }
+  return { kind, ...common, from, to, ...known }
 }
 
 /** The errors never quote the URL, because it is a credential. */

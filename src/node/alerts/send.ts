@@ -2,7 +2,12 @@
 import { assertNever } from '../../base/assert.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../base/errors.ts'
-import { alertmanagerPayload, emailContent, slackPayload } from '../../core/alerts/formats.ts'
+import {
+  alertmanagerPayload,
+  defaultNotificationBytes,
+  emailContent,
+  slackPayload,
+} from '../../core/alerts/formats.ts'
 import type { NotificationRecord, ReceiverRecord } from '../../core/records/schemas/alert.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -48,7 +53,8 @@ async function send(
   if (settings === undefined) {
     return { kind: 'refused', reason: 'its settings cannot be decrypted; add the receiver again' }
   }
-  const envelope = { clusterId, receiver: receiver.name, url: options.url() }
+  const { maxBytes = defaultNotificationBytes } = settings
+  const envelope = { clusterId, receiver: receiver.name, url: options.url(), maxBytes }
   const id = `${notification.id}.${receiver.name}`
   switch (settings.kind) {
     case 'webhook':

@@ -2,7 +2,6 @@
 export interface Notifier {
   /** Sends a POST request with a JSON body. Only a status from 200 to 299 is a success: redirects are not followed. */
   post(request: WebhookRequest): Promise<SendResult>
-  /** Succeeds if the server accepts the message for at least one recipient. */
   mail(server: SmtpServer, mail: Mail): Promise<SendResult>
 }
 
@@ -32,11 +31,23 @@ export interface Mail {
   readonly id: string
 }
 
-export type SendResult =
-  | { readonly kind: 'accepted' }
-  | {
-      /** `refused`: the server says that the request is wrong. `unavailable`: a later attempt may succeed. */
-      readonly kind: 'refused' | 'unavailable'
-      /** Made of status and error codes, such as `HTTP 503`. It quotes neither the request nor the response. */
-      readonly reason: string
-    }
+export type SendResult = { readonly kind: 'accepted' } | SendFailure
+
+export interface SendFailure {
+  /**
+   * `refused`: the server says that the request is wrong. `unavailable`: a later attempt may succeed. `partial`: a
+   * mail server has taken the message for only some recipients.
+   */
+  readonly kind: 'refused' | 'unavailable' | 'partial'
+  /** Made of status and error codes, such as `HTTP 503`. It quotes neither the request nor the response. */
+  readonly reason: string
+  /**
+   * The start of the server's response, without the secrets of the request. The server may be an internal one, so
+   * only admins may see this: it belongs in no event and no log.
+   */
+  readonly response?: string
+}
+
+/** For admins. */
+export const failureText = ({ reason, response }: SendFailure): string =>
+  response ? `${reason}: ${response}` : reason

@@ -161,7 +161,7 @@ t.test('"receivers test" explains a failure, and no output or record has a secre
     results.map(({ code }) => code),
     [0, 1, 0, 0, 1, 2, 2, 2, 1],
   )
-  t.match(results[1]?.err, 'the receiver pager did not get the test: HTTP 404')
+  t.match(results[1]?.err, 'the receiver pager did not get the test: HTTP 404: /****/')
   t.same(
     webhook.requests.slice(1).map(({ body }) => JSON.parse(body).status),
     ['firing', 'resolved'],

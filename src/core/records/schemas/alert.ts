@@ -126,8 +126,8 @@ export const deliverySchema = Type.Object({
   /** When the receiver last accepted a notification. */
   deliveredMs: Type.Optional(timeMs),
   /**
-   * Present if the last attempt has failed. The reason contains neither the URL nor the password. `settingsMs` is
-   * the `changedMs` that the receiver had at the attempt.
+   * Present if the last attempt has failed. The reason is for admins, and contains neither the URL nor the password.
+   * `settingsMs` is the `changedMs` that the receiver had at the attempt.
    */
   failure: Type.Optional(Type.Object({ reason: text, settingsMs: timeMs })),
 })

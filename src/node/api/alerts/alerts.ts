@@ -7,6 +7,7 @@ import {
   notifications,
   receivers,
 } from '../../../core/records/keyspace.ts'
+import { failureText } from '../../../ports/network/notifier.ts'
 import { pendingNotificationsFor } from '../../leader/alerts/deliveries.ts'
 import {
   deleteReceiver,
@@ -106,7 +107,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params: { name } }) => {
       await requireReceiver(context.store, name)
       const result = await context.sendTestAlert(name)
-      return { name, failure: result.kind === 'accepted' ? null : result.reason }
+      return { name, failure: result.kind === 'accepted' ? null : failureText(result) }
     },
   }),
 ]

@@ -14,7 +14,7 @@ import { deliveries, notifications, receivers } from '../../../core/records/keys
 import type { Stored } from '../../../core/records/record.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
-import type { SendResult } from '../../../ports/network/notifier.ts'
+import { failureText, type SendResult } from '../../../ports/network/notifier.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../../cluster-state/record-access.ts'
@@ -145,14 +145,14 @@ export class Deliveries {
       doneRevision: 0,
       ...before,
       v: 1,
-      failure: { reason, settingsMs: changedMs },
+      failure: { reason: failureText(result), settingsMs: changedMs },
     } as const
-    const pauseMs = retryPauseMs(attempts, result.kind === 'refused')
+    const pauseMs = retryPauseMs(attempts, result.kind)
     this.#context.log.warn('cannot send a notification', { receiver: name, reason, attempts })
     if (pauseMs !== undefined)
       return { then: [deliveries.put({ ...failed, attempts }, name)], pauseMs }
     const message =
-      `the receiver ${name} did not get the notification "${title}" (${status}) in ${attempts} attempts: ${reason}. ` +
+      `the receiver ${name} did not get the notification "${title}" (${status}) in ${attempts} attempt${attempts === 1 ? '' : 's'}: ${reason}. ` +
       `Next: jangada alert receiver test ${name}`
     const event = putEvent(this.#context, { kind: 'receiver.failed', severity: 'alarm', message })
     return { then: [deliveries.put({ ...failed, ...done }, name), event] }

@@ -6,7 +6,7 @@ import { defineCommand, defineGroup, type GlobalArguments, usageError } from '..
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { choice, text, repeatableText, word } from '../options.ts'
+import { choice, text, repeatableText, wholeNumber, word } from '../options.ts'
 import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
 
 const namePositional = word('Name of the receiver')
@@ -30,6 +30,9 @@ const addOptions = {
   from: text('For email: the address of the sender'),
   to: repeatableText('For email: the address of a recipient; may be repeated'),
   username: text('For email: the user name for the server'),
+  'max-bytes': wholeNumber(
+    'Leave out the alerts beyond this size of a notification (default 4000)',
+  ),
 } as const
 
 type AddArguments = Pick<GlobalArguments, 'environment'> & InferredOptionTypes<typeof addOptions>
@@ -57,7 +60,11 @@ const add = defineCommand({
       setExitCode(interruptedCode)
       return
     }
-    const response = await openNode(args).setReceiver(name, settings)
+    const maxBytes = args['max-bytes']
+    const response = await openNode(args).setReceiver(name, {
+      ...settings,
+      ...(maxBytes && { maxBytes }),
+    })
     printResult(args, response, [
       `Receiver ${name} gets all alerts from now on`,
       `next: jangada alert receiver test ${name}`,

@@ -3078,6 +3078,11 @@ export type ReceiverSettings =
        * @maxLength 4096
        */
       url: string
+      /**
+       * The size limit of a notification. The default is 4000.
+       * @min 4000
+       */
+      maxBytes?: number
     }
   | {
       kind: 'email'
@@ -3108,6 +3113,11 @@ export type ReceiverSettings =
        * @minItems 1
        */
       to: readonly string[]
+      /**
+       * The size limit of a notification. The default is 4000.
+       * @min 4000
+       */
+      maxBytes?: number
     }
 
 /** The result of sending a test alert. */

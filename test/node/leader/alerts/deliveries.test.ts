@@ -90,6 +90,18 @@ t.test('a notification that is refused does not hold up the next one for long', 
   t.same(leader.attempts, [...Array.from({ length: refusedAttemptsMax }, () => 'bad'), 'good'])
 })
 
+t.test("a partial delivery is not repeated, and its event omits the server's words", async (t) => {
+  const partial = { kind: 'partial', reason: 'SMTP 550', response: 'internal words' } as const
+  const leader = await startLeader(t, () => partial, { skipsPauses: true })
+  leader.notify('first')
+  await until(async () => (await leader.waiting()) === 0)
+  t.same(leader.attempts, ['first'])
+  t.match(await leader.lastEvent(), /SMTP 550/)
+  t.notMatch(await leader.lastEvent(), /internal words/)
+  const [delivery] = (await leader.context.store.range(deliveries.range, 'local')).items
+  t.equal(deliveries.read(delivery!)?.value.failure?.reason, 'SMTP 550: internal words')
+})
+
 t.test(
   'the newest notifications stay queued, and are sent when the receiver is corrected',
   async (t) => {
