@@ -4,6 +4,7 @@
  */
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { JangadaError } from '../../base/errors.ts'
+import { machineId, matchesMachineId } from '../../base/ids.ts'
 import { listNames } from '../../base/text/text.ts'
 import { serviceNameOf } from '../../base/units/projects.ts'
 import { utcText } from '../../base/units/schedules.ts'
@@ -65,6 +66,7 @@ export async function restore(work: Work): Promise<void> {
     notes.push(
       `The backup lacks ${listNames(absent)}. Their units wait until you import the data, or run "jangada volume forget NAME"`,
     )
+  await noteUnknownMachines(work, records)
   await restoreBlobs(work, manifest, records)
   await restoreRecords(work, manifest, records, model)
   const imported = pending.filter((name) => !kept.includes(name))
@@ -105,6 +107,21 @@ async function select({ task, clock }: Work, { parts }: Manifest, all: SavedReco
 
 const servicesOf = (project: string, history: ProjectRecord['history']): string[] =>
   history.flatMap(({ services }) => services.map((each) => serviceNameOf(project, each)))
+
+/** Files name machines by id, so a rule misses a new machine that only has the name of an old one. */
+async function noteUnknownMachines({ store, clock, notes }: Work, records: SavedRecords) {
+  const machines = await listRecords(store, keyspace.machines, 'local')
+  const isUnknown = (id: string | undefined): boolean =>
+    id !== undefined && !machines.some(({ value }) => matchesMachineId(id, machineId(value.id)))
+  const services = new Set<string>()
+  for await (const [name, { rules }] of filesOf(records, clock))
+    if (rules && [rules.machineId, ...rules.excludedMachineIds].some(isUnknown))
+      services.add(serviceOf(name))
+  if (services.size > 0)
+    notes.push(
+      `These services require or exclude machines that this cluster does not have: ${listNames([...services])}. Deploy them again`,
+    )
+}
 
 async function restoreBlobs(work: Work, manifest: Manifest, records: SavedRecords): Promise<void> {
   const { backups, blobs, clock } = work

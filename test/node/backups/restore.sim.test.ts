@@ -100,6 +100,19 @@ for (const at of [1, 3]) {
   })
 }
 
+void t.test('a restore names the services whose rules refer to unknown machines', async (t) => {
+  const old = await volumes.startVolumeCluster(4)
+  const [kept, gone] = [old.machines[1]!.id, old.machines[3]!.id]
+  await units.startUnit(old, 'kept.service', unitFile(`MachineID=${kept}`))
+  await units.startUnit(old, 'pinned.service', unitFile(`MachineID=${gone}`))
+  await units.startUnit(old, 'shy.service', unitFile(`ExcludeMachineID=${gone}`))
+  await f.addTarget(old)
+  await f.backUp(old)
+  const notes = (await f.runTask(await newCluster(old), { kind: 'restore' })).notes.join('\n')
+  t.match(notes, /pinned\.service.*shy\.service/)
+  t.notMatch(notes, 'kept.service')
+})
+
 void t.test(
   'a unit waits for a volume that the backup lacks, and gets its pool again',
   async (t) => {
