@@ -76,6 +76,12 @@ export const unusedBundle = (volume: string): Bundle => ({
   tie: undefined,
 })
 
+/** The units that stop while the volumes are locked. A job is waited for, and a schedule has no container. */
+export const stoppingUnitsOf = ({ users }: Bundle): string[] =>
+  users.flatMap((user) =>
+    user.volumes[0] && !user.isTransient && !user.isScheduled ? user.name : [],
+  )
+
 /** No volume has a space in its name. */
 const keysOf = ({ volumes, rules: { group }, isTransient }: VolumeUser): readonly string[] =>
   group === undefined || isTransient ? volumes : [...volumes, `group ${group}`]

@@ -6,6 +6,7 @@ import { isHostPathsVolume } from '../../base/units/resources.ts'
 import { utcText } from '../../base/units/schedules.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { BackupSettings } from '../../core/records/schemas/backup.ts'
+import { stoppingUnitsOf } from '../../core/volumes/bundles.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
 import { awaitOperation } from '../volumes/client.ts'
 import { backupsOf, type Manifest } from './manifests.ts'
@@ -91,18 +92,18 @@ function writeVolumes(
     work,
     names.filter((name) => isChosen(settings, name)),
     (volume) => ({ kind: 'export', volume }),
-    async ({ id }, chosen) => {
+    async ({ id }, chosen, bundle) => {
       const ready = await awaitOperation(work, id, signal)
       const { stoppedMs, resumedMs = 0 } = ready
-      if (stoppedMs !== undefined) {
+      if (stoppedMs !== undefined && stoppingUnitsOf(bundle).length > 0) {
         const seconds = ((resumedMs - stoppedMs) / 1000).toFixed(1)
         notes.push(`The units of ${listNames(chosen)} were stopped for ${seconds} s`)
       }
       // The volumes of a bundle belong together, so the manifest gets all of them or none.
-      const bundle = { ...manifest, parts: {} }
+      const draft = { ...manifest, parts: {} }
       for (const name of chosen)
-        await backups.writePart(bundle, `${name}.tar`, volumeClient.read(ready, name, signal))
-      Object.assign(manifest.parts, bundle.parts)
+        await backups.writePart(draft, `${name}.tar`, volumeClient.read(ready, name, signal))
+      Object.assign(manifest.parts, draft.parts)
     },
   )
 }

@@ -4,6 +4,7 @@ import { listNames } from '../../base/text/text.ts'
 import type { BackupTask } from '../../core/records/schemas/backup.ts'
 import type { VolumeOperation } from '../../core/records/schemas/volume.ts'
 import type { OperationRequest } from '../../core/volumes/begin.ts'
+import type { Bundle } from '../../core/volumes/bundles.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { StoreContext } from '../cluster-state/record-access.ts'
@@ -38,7 +39,7 @@ export async function forEachBundle(
   work: Work,
   volumes: readonly string[],
   requestOf: (volume: string, chosen: readonly string[]) => OperationRequest,
-  use: (operation: VolumeOperation, chosen: readonly string[]) => Promise<void>,
+  use: (operation: VolumeOperation, chosen: readonly string[], bundle: Bundle) => Promise<void>,
 ): Promise<ReadonlyMap<string, JangadaError>> {
   const { signal, store, task } = work
   const [pending, errors] = [new Set(volumes), new Map<string, JangadaError>()]
@@ -49,7 +50,7 @@ export async function forEachBundle(
     try {
       const operation = await begin(work, { ...requestOf(volume, chosen), backupTask: task.id })
       try {
-        await use(operation, chosen)
+        await use(operation, chosen, bundle)
       } finally {
         // If this fails too, the leader ends the operation.
         await cancelOperation(store, operation.id).catch(() => {})

@@ -2,7 +2,7 @@ import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { hostPathsVolumeOf } from '../../../src/base/units/resources.ts'
 import { unitName } from '../../../src/base/ids.ts'
-import { bundlesYielding } from '../../../src/core/volumes/bundles.ts'
+import { bundlesYielding, stoppingUnitsOf } from '../../../src/core/volumes/bundles.ts'
 import { policy, user } from './fixture.ts'
 
 const bundles = (...args: Parameters<typeof bundlesYielding>) =>
@@ -33,6 +33,16 @@ t.test('a job uses volumes, but does not join them', async (t) => {
     volumes: { length: 1 },
     users: [{}, job],
   })
+})
+
+t.test('a lock stops neither a job, nor a schedule, nor a unit without volumes', async (t) => {
+  const users = [
+    user(db, ['data'], { rules: { group: 'shop' } }),
+    user('web.service', [], { rules: { group: 'shop' } }),
+    user('job.service', ['data'], { isTransient: true }),
+    { ...user('dump@1.service', ['data']), isScheduled: true as const },
+  ]
+  t.same(stoppingUnitsOf(bundles(users, []).get('data')!), [db])
 })
 
 t.test('a bundle has the strictest policy of its units', async (t) => {

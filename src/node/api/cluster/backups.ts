@@ -14,6 +14,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { wholeSetOf } from '../../../core/volumes/begin.ts'
+import { stoppingUnitsOf } from '../../../core/volumes/bundles.ts'
 import { readVolumeModel } from '../../volumes/operations.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -291,9 +292,7 @@ async function planBackup(context: ApiContext, settings: schemas.BackupSettings)
   )
   const stops = [...bundles.values()].flatMap((situation) => {
     const { bundle, records } = situation
-    const units = bundle.users.flatMap((user) =>
-      user.volumes[0] && !user.isTransient ? user.name : [],
-    )
+    const units = stoppingUnitsOf(bundle)
     if (units.length === 0 || wholeSetOf(situation) !== undefined) return []
     const sizes = records.map(({ machine, name }) => context.volumeClient.measure(machine, name))
     return Promise.all(sizes).then(
