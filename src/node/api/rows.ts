@@ -386,6 +386,17 @@ function volumeText(records: ClusterRecords, volume: VolumeRecord | undefined): 
   return ` (its ${describeVolume(volume.name)} is on ${machine?.name ?? volume.machine}${status})`
 }
 
+function lostVolumeNote(records: ClusterRecords, unit: UnitRecord): string {
+  const name = volumeOf(records, unit)?.name
+  if (name === undefined) return ''
+  const waits = `; the unit waits for its ${describeVolume(name)}, which is on that machine.`
+  const forget = `To start without it: jangada volume forget ${name}`
+  if (isHostPathsVolume(name)) return `${waits} ${forget}`
+  return unitFileOf(unit).volumePolicy?.failover === undefined
+    ? `${waits} If it has a copy: jangada volume failover ${name}. ${forget}`
+    : `${waits} Its policy fails over to a copy by itself. If it cannot, "jangada alerts" says why`
+}
+
 function placedRow(
   records: ClusterRecords,
   unit: UnitRecord,
@@ -406,12 +417,7 @@ function placedRow(
       : { ...common, ...endFields(ended) }
   }
   if (!isReady(records, machine)) {
-    const volume = volumeOf(records, unit)
-    const volumeNote =
-      volume === undefined
-        ? ''
-        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine. ${isHostPathsVolume(volume.name) ? '' : `If it has a copy: jangada volume failover ${volume.name}. `}To start without it: jangada volume forget ${volume.name}`
-    const message = `${lostMessage}${volumeNote}`
+    const message = `${lostMessage}${lostVolumeNote(records, unit)}`
     return { ...common, active: 'unknown', sub: 'lost', restarts: 0, message }
   }
   const engineIsDown = records.machines.get(machine)?.conditions?.some(isEngineDown) === true

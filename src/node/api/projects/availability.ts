@@ -11,19 +11,24 @@ import type { ProjectRow } from './response-schemas.ts'
 
 type Availability = Pick<ProjectRow['services'][number], 'hosts' | 'tiedBy'>
 
-/** `files` has the file of one unit for each service. The result has the same keys. */
+/**
+ * `files` has the file of one unit for each service. The result has the same keys. A `scheduled` service has no unit that
+ * could hold its group on a machine.
+ */
 export async function readAvailability(
   context: ApiContext,
   records: ClusterRecords,
   files: ReadonlyMap<string, UnitFile>,
+  scheduled: ReadonlyMap<string, unknown>,
 ): Promise<ReadonlyMap<string, Availability>> {
   const namesOf = ({ overlay }: UnitFile) => overlay?.hosts?.map(({ host }) => host) ?? []
   const states = await readCertificateStates(context, [...files.values()].flatMap(namesOf))
   const { ports } = proxySettingsOf(records.settings)
   const copied = [...files.values()].filter(({ volumePolicy }) => Number(volumePolicy?.copies) > 1)
   const ties = new Map([...files].map(([name, file]) => [name, tieOf(file, copied, records)]))
+  const holders = [...files.keys()].filter((each) => ties.get(each) && !scheduled.has(each))
   const tiedMemberOf = (group: string | undefined): string | undefined =>
-    group && files.keys().find((each) => files.get(each)?.rules?.group === group && ties.get(each))
+    group && holders.find((each) => files.get(each)?.rules?.group === group)
   return new Map(
     [...files].map(([service, file]) => {
       const hosts = namesOf(file).flatMap((host) => {

@@ -11,7 +11,7 @@ import { sleep } from '../../../ports/clock.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { type UnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
 import { readOutcome } from '../../workloads/history.ts'
 import {
   type Permissions,
@@ -90,12 +90,14 @@ async function projectRow(
 ): Promise<ProjectRow> {
   const outcome = await readOutcome(context, targetsOf(name, history.at(-1)?.services ?? []))
   const { units, machines } = records
+  const scheduled = await readSchedules(context, name, history.at(-1)?.services ?? [])
   const files = statuses.flatMap((row) => {
+    const service = nameInProject(name, row.name)
     const unit = units.get(rowsByService.get(row.name)?.[0]?.name ?? '')
-    return unit ? [[nameInProject(name, row.name), unitFileOf(unit)] as const] : []
+    const file = unit ? unitFileOf(unit) : scheduled.get(service)?.file
+    return file ? [[service, file] as const] : []
   })
-  const availability = await readAvailability(context, records, new Map(files))
-  const scheduled = await readScheduleRows(context, name, history.at(-1)?.services ?? [])
+  const availability = await readAvailability(context, records, new Map(files), scheduled)
   const services = statuses.map((row) => {
     const service = nameInProject(name, row.name)
     const {
@@ -103,8 +105,9 @@ async function projectRow(
       builtImageName,
       canary,
     } = { ...history.at(-1)?.services.find((each) => each.name === service) }
+    const schedule = scheduled.get(service)?.row
     return {
-      ...{ ...row, service, ports, ...availability.get(service), ...scheduled.get(service) },
+      ...{ ...row, service, ports, ...availability.get(service), ...(schedule && { schedule }) },
       ...(builtImageName !== undefined && { builtImageName }),
       ...(canary && { canaries: canary.replicas }),
     }
@@ -130,16 +133,21 @@ async function projectRow(
   }
 }
 
-async function readScheduleRows(
+async function readSchedules(
   { store, clock }: ApiContext,
   project: string,
   services: readonly DeployedService[],
 ) {
-  const rows = new Map<string, { readonly schedule: ScheduleRow }>()
+  const rows = new Map<string, { readonly row: ScheduleRow; readonly file: UnitFile }>()
   for (const { name } of services.filter(({ schedule }) => schedule !== undefined)) {
     const found = await readLocalRecord(store, schedules, scheduleOfService(project, name))
-    if (found)
-      rows.set(name, { schedule: await readScheduleRow(store, found.value, clock.wallMs()) })
+    if (found === undefined) continue
+    const row = await readScheduleRow(store, found.value, clock.wallMs())
+    const { file } = found.value.spec
+    rows.set(name, {
+      row,
+      file: unitFileOf({ name: `${found.value.name}@1.service`, file, hash: file }),
+    })
   }
   return rows
 }
