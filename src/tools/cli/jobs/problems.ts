@@ -116,7 +116,7 @@ function failureText({ row, values, machineName, attempt, message }: JobResult):
 }
 
 function lastLines(output: string): readonly string[] {
-  const text = withoutColours(output).trimEnd()
+  const text = withoutColours(output).replaceAll('\t', '  ').trimEnd()
   return text === '' ? [] : text.split(/\r?\n/).slice(-outputLinesShown)
 }
 

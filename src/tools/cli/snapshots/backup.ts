@@ -51,7 +51,10 @@ async function sourceOf(args: SourceArguments, isNew = false): Promise<BackupSou
   if (url === undefined)
     throw usageError(`name a target: the cluster has ${targets.length}`, 'jangada backup ls')
   const hasOptions = Object.keys(sourceOptions).some((name) => name in args)
-  if (!hasOptions && targets.some((each) => each.url === url)) return { url }
+  if (!hasOptions && targets.some((each) => each.url === url)) {
+    if (isNew) environment.stderr('the target exists, and keeps its old passphrase and keys\n')
+    return { url }
+  }
   const keys = await keysOf(args, url)
   const passphrase = await readSecret(environment, 'passphrase')
   if (passphrase === undefined) throw usageError('no passphrase was given')

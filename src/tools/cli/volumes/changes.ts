@@ -1,5 +1,5 @@
 /** The commands that move, copy and replace the data of volumes. */
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { OperationQuery } from '../../../node/api/volumes/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
@@ -143,7 +143,13 @@ export const importVolume = defineCommand({
         ? { chunks: environment.terminal.read(environment.signal), bytes: 0 }
         : await environment.openFile(file)
     const begun = await begin(args, { kind: 'import', isOwnerOff })
-    await openNode(args).writeVolumeArchive(volume, begun.id, withProgress(args, chunks, bytes))
+    await openNode(args)
+      .writeVolumeArchive(volume, begun.id, withProgress(args, chunks, bytes))
+      .catch((error: unknown) => {
+        if (!isJangadaError(error, 'JGD_COMMAND_FAILED')) throw error
+        const hint = 'the volume is unchanged; give a complete tar archive that is not compressed'
+        throw JangadaError.fromBody({ ...error.toBody(), hint })
+      })
     const operation = await finish(args, begun)
     printResult(args, operation, [`Volume ${volume} is imported on ${operation.to}`])
   },

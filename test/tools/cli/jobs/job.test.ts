@@ -181,7 +181,7 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
     () => (isDown = false),
     () => changeStatus(node, 'load', { isBlocked: true, message: 'the disk is full' }),
     async () => {
-      await storeResults(node, 'load', [{ row: 2, ...failure, output: 'oh\u001b[2J\n' }])
+      await storeResults(node, 'load', [{ row: 2, ...failure, output: 'oh\t\u001b[2J\n' }])
       const ending = { state: 'failed', message: '1 row has failed', failed: 1 } as const
       await changeStatus(node, 'load', ending)
     },
@@ -194,7 +194,7 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
     '\rload: 1 running, 1 of 2 done, 0 failed\rload: the node does not answer; 1 running',
   )
   t.match(err, '\rload starts no more rows: the disk is full\n')
-  const reason = 'row 2 (N=2) failed on n1: exit code 3\n  | oh\\u001b[2J\n'
+  const reason = 'row 2 (N=2) failed on n1: exit code 3\n  | oh  \\u001b[2J\n'
   t.match(err, reason)
   t.match(out, 'load failed, because 1 row has failed: 1 of 2 done, 1 failed')
   t.match(

@@ -91,6 +91,9 @@ t.test('an import that is cut short changes nothing', async (t) => {
     t.match(await jangada(cluster, `volume import ${volume} data.tar`, { openFile }), { code: 2 })
     await untilIdle(cluster)
   }
+  const noArchive = await jangada(cluster, 'volume import data -', { terminal: pipedTerminal('[') })
+  t.match(noArchive, { code: 1, err: /JGD_COMMAND_FAILED.*\nnext: .*tar archive/ })
+  await untilIdle(cluster)
   t.same(contentOf(cluster, 'data'), ['old'])
   t.equal(ownerOf(cluster, 'other'), undefined)
   t.match(await jangada(cluster, 'volume import data -', typed('')), { code: 2, err: /terminal/ })
