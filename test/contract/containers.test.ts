@@ -54,7 +54,7 @@ async function linksSocket(t: Test, socketPath: string): Promise<void> {
   await engine.remove(id)
 }
 
-/** The simulated engine runs no commands in containers, so only the real engine gets this test. */
+/** The simulated engine runs no detached commands, so only the real engine gets this test. */
 async function execsDetached(t: Test, socketPath: string): Promise<void> {
   const engine = dockerContainers({ socketPath, readTimeoutMs })
   const script = 'until [ -e /dev/shm/result ]; do sleep 0.1; done; cat /dev/shm/result'

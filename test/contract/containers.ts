@@ -9,6 +9,7 @@ import type {
   ContainerEvent,
   ContainerFacts,
   Containers,
+  ExecProcess,
 } from '../../src/ports/engine/containers.ts'
 import { pullOptions } from '../support/pull-options.ts'
 
@@ -78,6 +79,7 @@ export function containersContract(t: Test, fixture: ContainersFixture): void {
   reportsLifecycle(t, tester)
   filtersByLabel(t, tester)
   stops(t, tester)
+  runsCommands(t, tester)
   refusesInvalidRequests(t, tester)
   readsLogs(t, tester)
   reportsUsage(t, tester)
@@ -96,6 +98,37 @@ function reportsInfo(t: Test, tester: EngineTester): void {
     t.ok(info.id !== '' && info.name !== '')
     t.ok(info.cpus > 0 && info.memoryBytes > 0)
     t.match(info.dataPath, /^\//)
+  })
+}
+
+async function readText({ output }: ExecProcess): Promise<string> {
+  let text = ''
+  for await (const { bytes } of output) text += Buffer.from(bytes).toString()
+  return text
+}
+
+function runsCommands(t: Test, tester: EngineTester): void {
+  const { engine, run } = tester
+  const begin = (id: string, command: readonly string[]) =>
+    run(engine.exec(id, { command, terminal: undefined }, new AbortController().signal))
+  const finish = async (command: ExecProcess): Promise<[string, number]> => {
+    command.end()
+    return [await run(readText(command)), await run(command.exitCode())]
+  }
+  t.test('a command in a container has output and an exit code, and ends with it', async (t) => {
+    const id = await tester.create('exec', ['sleep', '1000'])
+    await t.rejects(begin(id, ['true']), { code: 'JGD_CONFLICT' })
+    await run(engine.start(id))
+    const script = 'echo one; sleep 0.1; echo two; exit 3'
+    t.same(await finish(await begin(id, ['sh', '-c', script])), ['one\ntwo\n', 3])
+    t.ok([126, 127].includes((await finish(await begin(id, ['missing'])))[1]))
+    await run(engine.rename(id, 'contract-renamed'))
+    t.match(await tester.facts('exec', id), { name: 'contract-renamed', state: 'running' })
+    const sleeping = await begin(id, ['sleep', '1000'])
+    await run(engine.sendSignal(id, 'SIGKILL'))
+    t.not((await finish(sleeping).catch(() => ['', 1]))[1], 0)
+    await run(engine.remove(id))
+    await t.rejects(begin(id, ['true']), { code: 'JGD_NOT_FOUND' })
   })
 }
 

@@ -246,6 +246,32 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
   await api.run('jangada compose down')
 })
 
+t.test('hooks prepare a volume, and run after the start and before the stop', async (t) => {
+  const app = project('hooks')
+  const note = (text: string): string => `command: "sh -c 'echo ${text} >>/d/log'"`
+  await app.write('app.env', 'A=file\nB=file\n')
+  await app.write(
+    'compose.yaml',
+    `services:
+  app: {image: "busybox:jangada", init: true, user: "7", cap_drop: [ALL], volumes: ["data:/d"], env_file: app.env,
+    command: sleep 99999, environment: [CODE],
+    pre_start: [{command: "sh -c 'echo migrating; echo pre $$A $$B >>/d/log; chown -R 7 /d'", environment: {B: hook}}],
+    post_start: [{${note('post $$(id -u) $$PWD')}, working_dir: /d}, {command: "sh -c 'echo no cache; exit $$CODE'"}],
+    pre_stop: [{${note('stop')}}]}
+volumes: {data: }`,
+  )
+  await app.run('CODE=0 jangada compose up --no-spread')
+  await logsWith(app, 'app', 'migrating')
+  t.match(await app.shell('CODE=4 jangada compose up --no-spread'), {
+    code: 1,
+    stderr: /post-start hook 2 has failed: exit code 4: "no cache"/,
+  })
+  const start = 'pre file hook\npost 7 /d\n'
+  const log = await app.shell('jangada compose run --rm -T app cat /d/log')
+  t.equal(log.stdout, `${start}stop\n${start}`)
+  await app.run('jangada compose down')
+})
+
 t.test('"compose restart" goes on if the command gets SIGHUP', async (t) => {
   const slow = project('slow')
   const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 1h}'

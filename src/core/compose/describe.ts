@@ -18,6 +18,8 @@ export const composeKeys: Readonly<Record<string, string>> = {
   RestartSec: 'deploy.restart_policy.delay',
   TimeoutStopSec: 'stop_grace_period',
   ExecStartPre: 'networks',
+  ExecStartPost: 'post_start',
+  ExecStop: 'pre_stop',
   OverlayNetwork: 'networks',
   EndpointMode: 'deploy.endpoint_mode',
   ServicePort: 'ports',
@@ -42,7 +44,7 @@ export const composeKeys: Readonly<Record<string, string>> = {
 
 /** Lines that say nothing about the settings of a service. */
 const boilerplate =
-  /^(?:$|\[|(?:Description|Project|Service|KeepAnonymousVolumes)=|StartLimitIntervalSec=0|ExecStart=\S+ run \\$| {2}--(?:name |label com\.docker\.compose\.))/
+  /^(?:$|\[|(?:Description|Project|Service|KeepAnonymousVolumes|TimeoutStartSec)=|StartLimitIntervalSec=0|ExecStart=\S+ run \\$| {2}--(?:name |label com\.docker\.compose\.))/
 
 interface Service {
   readonly name: string
@@ -96,11 +98,15 @@ const unescape = (_all: string, quoted: string): string => quoted.replaceAll(/\\
 
 /** `unitFileOf` writes each flag into a line of its own, and then a line with the image and the command. */
 function describeLine(line: string): readonly string[] {
+  const preStart = /^ExecStartPre=\S+ run --rm --volumes-from \S+ (.*)$/.exec(line)?.[1]
+  if (preStart !== undefined) return [`pre_start: ${preStart}`]
   const [, key, value = 'true'] =
     /^ {2}--([^\s=]+)(?:[ =](.*))? \\$/.exec(line) ?? /^(\w+)=(.*)$/.exec(line) ?? []
   if (key !== undefined) {
     const name = Object.hasOwn(composeKeys, key) ? composeKeys[key] : undefined
-    const text = value.replace(/^\S+docker network create /, '').replace(/^"(.*)"$/, unescape)
+    const text = value
+      .replace(/^\S+docker (?:network create|exec) /, '')
+      .replace(/^"(.*)"$/, unescape)
     return [`${name ?? key.replace(/^health-/, 'healthcheck.').replaceAll('-', '_')}: ${text}`]
   }
   const [, image, command] = /^ {2}(\S+)(?: (.*))?$/.exec(line) ?? []

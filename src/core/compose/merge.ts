@@ -66,6 +66,11 @@ const withLabels = forKeys({ labels: toMapping })
 const deviceRequests = forItems(forKeys({ options: toMapping }))
 const resources = forKeys({ reservations: forKeys({ devices: deviceRequests }) })
 
+const toHooks: Normalizer = (value) =>
+  value.kind === 'list'
+    ? { ...value, items: value.items.map(forKeys({ environment: toMapping })) }
+    : value
+
 export const normalize = forKeys({
   services: forKeys({
     '*': forKeys({
@@ -83,6 +88,7 @@ export const normalize = forKeys({
       label_file: toList,
       labels: toMapping,
       networks: toMapping,
+      ...{ pre_start: toHooks, post_start: toHooks, pre_stop: toHooks },
       sysctls: toMapping,
       tmpfs: toList,
     }),

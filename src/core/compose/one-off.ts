@@ -106,6 +106,7 @@ function copyOf(
     ...service,
     ...(service.hasHostPathData && { pathsOf: `${project}-${service.name}@1.service` }),
     replicas: 1,
+    hooks: [],
     dependencies: service.dependencies.filter(({ isBound }) => !skipsDependencies || isBound),
     ports: [],
     servicePorts: [],

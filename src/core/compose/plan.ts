@@ -38,6 +38,7 @@ export interface ServicePlan {
   command: readonly string[]
   /** The number of words at the start of `command` that come from `entrypoint`. */
   entrypointLength?: number
+  hooks?: readonly HookPlan[]
   readonly blobMounts: BlobMountPlan[]
   /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.displayName`. */
   readonly volumePaths: string[]
@@ -122,6 +123,17 @@ export interface Flag {
   readonly name: string
   /** Undefined for a flag without a value. */
   readonly value: string | undefined
+}
+
+export interface HookPlan {
+  readonly key: 'pre_start' | 'post_start' | 'pre_stop'
+  /** The flags of `docker run` or `docker exec`, as words. */
+  readonly flags: readonly string[]
+  /** Undefined means the image of the service. */
+  readonly image: string | undefined
+  readonly command: readonly string[]
+  /** Only the first replica runs the hook, and the others wait for that replica. */
+  readonly runsOnce: boolean
 }
 
 export interface BuildPlan {

@@ -84,8 +84,6 @@ const keysWithoutEffect: Readonly<Record<string, string>> = {
 /** Maps each unsupported key to advice on what to do instead. */
 const unsupportedKeys: Readonly<Record<string, string>> = {
   models: 'run the model as a service',
-  post_start: 'let the command of the container do this, or a service that depends on this one',
-  pre_stop: 'let the container do this when it gets its stop signal',
   provider: 'run it as a service with an image',
   use_api_socket: 'mount /var/run/docker.sock',
 }
@@ -163,7 +161,7 @@ const shellWord = new RegExp(`(?:${wordPart.source}|[^ \\t\\r\\n"'\\\\;&|<>])+`,
 const nextWord = /[^ \t\r\n]|$/
 
 /** Splits a text as Docker Compose does: much like a shell, but nothing is expanded. */
-function wordsOf(field: Field): readonly string[] {
+export function wordsOf(field: Field): readonly string[] {
   if (field.value?.kind !== 'scalar') return field.texts()
   return splitWords(field.text() ?? '', field)
 }

@@ -31,6 +31,7 @@ import { withFittingTexts } from './texts.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
 import { reportUnitProblem } from './unit-problems.ts'
 import { Field, Report } from './values.ts'
+import { readHooks } from './hooks.ts'
 import { readHosts } from './hosts.ts'
 
 export const serviceNamePattern = /^[a-zA-Z0-9][\w.-]{0,127}$/
@@ -179,6 +180,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     read(context)
   readHosts(context)
   readSchedule(context)
+  readHooks(context)
   plan.forwardsPorts = canForwardPorts(context)
   service.get('profiles')
   service.rejectOtherKeys()

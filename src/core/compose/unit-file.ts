@@ -135,8 +135,29 @@ function serviceSection(service: ServicePlan, resolved: Resolved): string[] {
         `ExecStartPre=${isShared ? '-' : ''}/usr/bin/docker network create ${words.map(quoteWord).join(' ')}`,
     ),
     `ExecStart=${run.join(' \\\n  ')}`,
+    ...hookLines(service, imageName),
   ]
 }
+
+function hookLines(service: ServicePlan, imageName: string): string[] {
+  const { hooks = [] } = service
+  const nameFlag = service.flags.findLast(({ name }) => name === 'name')
+  if (nameFlag === undefined) return []
+  const own = flagText(nameFlag, service).slice('--name '.length)
+  const lines = hooks.map(({ key, flags, image = imageName, command }) => {
+    const [before, after] = [flags.map(quoteWord), command.map(quoteWord)]
+    const words =
+      key === 'pre_start'
+        ? ['run --rm --volumes-from', own, ...before, quoteWord(image), ...after]
+        : ['exec', ...before, own, ...after]
+    return `${hookKeys[key]}=/usr/bin/docker ${words.join(' ')}`
+  })
+  // Docker Compose waits for a hook without a time limit.
+  const hasPostStart = hooks.some(({ key }) => key === 'post_start')
+  return hasPostStart ? [...lines, 'TimeoutStartSec=infinity'] : lines
+}
+
+const hookKeys = { pre_start: 'ExecStartPre', post_start: 'ExecStartPost', pre_stop: 'ExecStop' }
 
 function placementSection(
   project: ProjectPlan,
@@ -150,6 +171,8 @@ function placementSection(
   })
   const pairsOf = ([label, value]: readonly [string, string]): string[] =>
     resolved.spellingsOf(label, value).map((each) => `"${label}=${each}"`.replaceAll('%', '%%'))
+  if (service.hooks?.some(({ runsOnce }) => runsOnce))
+    conditions.push(`DependsOn=${project.name}-${service.name}@1.service:started`)
   // A global service that is pinned to one machine becomes an ordinary unit on that machine.
   const isGlobal = replicas === 'global' && machine === undefined
   return [

@@ -4,10 +4,19 @@
  */
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
-import type { Ownership } from './labels.ts'
-import { isFailedRun, restartDelayMs, steadyRunMs, unhealthyBackoffMs } from './restart.ts'
+import { hookName } from '../../base/units/hooks.ts'
+import { isPastHooks, type Ownership, preStartOf } from './labels.ts'
+import {
+  hookRetryMsMin,
+  isFailedHook,
+  isFailedRun,
+  restartDelayMs,
+  steadyRunMs,
+  unhealthyBackoffMs,
+} from './restart.ts'
 import type {
   DesiredUnit,
+  HookFailure,
   ObservedContainer,
   ReportedState,
   StartFailure,
@@ -32,6 +41,8 @@ export interface UnitView {
   readonly reported: ReportedState | undefined
   /** The container to keep; see `chooseCurrentContainer`. */
   readonly current: OwnedContainer | undefined
+  /** See `findDoneHooks`. */
+  readonly doneHooks?: readonly OwnedContainer[]
 }
 
 export const hasExited = ({ state }: ObservedContainer): boolean =>
@@ -52,6 +63,7 @@ export const keepsOldContainer = ({ current, containers, history, work }: UnitVi
   containers.some(
     (each) =>
       isRunning(each) &&
+      isPastHooks(each) &&
       each.health?.status !== 'unhealthy' &&
       history?.stoppedOnPurpose.includes(each.id) !== true,
   )
@@ -305,7 +317,7 @@ function withStopTime(
 ): UnitHistory['lastRun'] {
   if (lastRun?.isStopping !== true || work?.kind === 'remove') return lastRun
   const isStopping = containers.some(
-    (each) => isRunning(each) && each.health?.status === 'unhealthy',
+    (each) => isRunning(each) && (each.health?.status === 'unhealthy' || !isPastHooks(each)),
   )
   return { result: lastRun.result, atMs: nowMs, ...(isStopping && { isStopping }) }
 }
@@ -325,6 +337,34 @@ function exitedByItself(
   if (engineInstance === reportedBy) return true
   if (lastRun?.result.kind === 'exited' && lastRun.result.containerId === id) return true
   return reported?.containerId === id && ['inactive', 'failed'].includes(reported.active)
+}
+
+function isDoneHook(container: OwnedContainer): boolean {
+  const hook = preStartOf(container)
+  return hook !== undefined && (container.exitCode === 0 || hook.ignoreFailure)
+}
+
+/**
+ * The containers of the pre-start hooks that need not run again, in order. They stay until the unit stops or changes, so
+ * they keep the hooks' output, and tell the next agent how far the start has come.
+ */
+export function findDoneHooks(
+  { desired, containers, history, reported }: Omit<UnitView, 'current'>,
+  bootId: string,
+): readonly OwnedContainer[] {
+  const done: OwnedContainer[] = []
+  if (history === undefined) return done
+  // A hook may exit with 0 when it is interrupted.
+  const isNext = (each: OwnedContainer): boolean =>
+    each.state === 'exited' &&
+    preStartOf(each)?.index === done.length &&
+    isDoneHook(each) &&
+    each.owner.hash === desired?.hash &&
+    each.owner.bootId === bootId &&
+    !history.stoppedOnPurpose.includes(each.id) &&
+    exitedByItself(each, history, reported)
+  for (let next = containers.find(isNext); next; next = containers.find(isNext)) done.push(next)
+  return done
 }
 
 function withFinishedRun(
@@ -349,21 +389,14 @@ function withFinishedRun(
       const isOfThisPlacement = owner.generation === desired.generation || id === lastContainerId
       const isOfThisBoot = owner.bootId === bootId && exitedByItself(each, history, reported)
       const isCurrent = owner.hash === desired.hash && isOfThisPlacement
-      return isOfThisBoot && isCurrent
+      return isOfThisBoot && isCurrent && !isDoneHook(each)
     })
     .toSorted((a, b) => (b.finishedAtMs ?? 0) - (a.finishedAtMs ?? 0))[0]
   const lastResult = history.lastRun?.result
   if (exitedContainer !== undefined) {
     if (lastResult?.kind === 'exited' && lastResult.containerId === exitedContainer.id)
       return history
-    const result: RunResult = {
-      kind: 'exited',
-      containerId: exitedContainer.id,
-      exitCode: exitedContainer.exitCode ?? 0,
-      ...(exitedContainer.isOutOfMemory && {
-        outOfMemory: { limitBytes: exitedContainer.memoryLimitBytes },
-      }),
-    }
+    const result = exitOf(exitedContainer)
     const updatedHistory = {
       ...history,
       restarts: Math.max(history.restarts, exitedContainer.owner.restarts),
@@ -371,7 +404,7 @@ function withFinishedRun(
     // For a container with `engineInstance`, `exitedByItself` has already ruled out an engine shutdown.
     const engineMayHaveStoppedIt =
       exitedContainer.owner.engineInstance === undefined && history.running?.engineWasDown === true
-    const ranMs = runLengthMs(exitedContainer, history, nowMs)
+    const ranMs = preStartOf(exitedContainer) ? 0 : runLengthMs(exitedContainer, history, nowMs)
     return recordRun(updatedHistory, { result, ranMs, engineMayHaveStoppedIt }, desired, nowMs)
   }
   if (exited.some(({ id }) => id === lastContainerId)) return { ...history, running: undefined }
@@ -384,6 +417,16 @@ function withFinishedRun(
     desired,
     nowMs,
   )
+}
+
+function exitOf(container: OwnedContainer): RunResult {
+  const { id: containerId, exitCode = 0, isOutOfMemory, memoryLimitBytes } = container
+  const hook = preStartOf(container)
+  return {
+    ...{ kind: 'exited', containerId, exitCode },
+    ...(isOutOfMemory && { outOfMemory: { limitBytes: memoryLimitBytes } }),
+    ...(hook && { hook: hookName('pre-start', hook.index) }),
+  }
 }
 
 function runLengthMs(
@@ -458,6 +501,21 @@ export function recordImagePull(
   return { ...history, newImagePull: { message, tries, atMs: nowMs } }
 }
 
+/** Ends the run of a container whose post-start hook has failed. The next reconciliation stops the container. */
+export function recordFailedHook(
+  history: UnitHistory,
+  failure: HookFailure & { readonly containerId: string },
+  desired: Pick<DesiredUnit, 'fileState'>,
+  nowMs: number,
+): UnitHistory {
+  const result: RunResult = { kind: 'exited', ...failure }
+  return {
+    ...recordRun(history, { result, ranMs: 0 }, desired, nowMs),
+    lastRun: { result, atMs: nowMs, isStopping: true },
+    stoppedOnPurpose: [...history.stoppedOnPurpose, failure.containerId],
+  }
+}
+
 /** Records a start that failed. */
 export function recordFailedStart(
   history: UnitHistory,
@@ -474,5 +532,6 @@ export function recordFailedStart(
 }
 
 /** The earliest time for the next start after the last run, on the clock of `nowMs`. */
-export const restartAtMs = (history: UnitHistory, rules: UnitRules): number =>
-  (history.lastRun?.atMs ?? 0) + restartDelayMs(rules, history.shortRuns)
+export const restartAtMs = ({ lastRun, shortRuns }: UnitHistory, rules: UnitRules): number =>
+  (lastRun?.atMs ?? 0) +
+  Math.max(restartDelayMs(rules, shortRuns), isFailedHook(lastRun?.result) ? hookRetryMsMin : 0)

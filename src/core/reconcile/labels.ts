@@ -4,6 +4,7 @@
  */
 import { memoize } from '../../base/collections/memoize.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
+import type { StopHooks } from '../../base/units/hooks.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Attachment } from '../../base/network/overlay.ts'
@@ -79,6 +80,7 @@ export function writeLabels(owner: Ownership): Record<string, string> {
     'jangada.boot': owner.bootId,
     [engineInstanceLabel]: owner.engineInstance ?? '',
     'jangada.restarts': String(owner.restarts),
+    'jangada.pre-stop': owner.stop.preStop ? JSON.stringify(owner.stop.preStop) : '',
     'jangada.stop-before': owner.stop.before.join(','),
     'jangada.stop-signal': owner.stop.signal ?? '',
     'jangada.stop-grace-ms': String(owner.stop.graceMs ?? forEver),
@@ -133,7 +135,8 @@ export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Owners
   if (owner === undefined) return undefined
   const plainName = engineNameOf(owner.unit, owner.generation)
   const names = [plainName, nameWithHash(plainName, owner.hash)]
-  return names.some((each) => name === each || name === leftoverName(each, id)) ? owner : undefined
+  const bare = name.replace(hookSuffix, '')
+  return names.some((each) => bare === each || bare === leftoverName(each, id)) ? owner : undefined
 })
 
 /** Undefined when `writeLabels` did not write these labels. Labels alone do not prove ownership: see `ownerOf`. */
@@ -153,6 +156,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
   const before = labels['jangada.stop-before'] ?? ''
   const engineInstance = labels[engineInstanceLabel] ?? ''
   const overlay = readAttachment(labels)
+  const preStop = readPreStop(labels['jangada.pre-stop'])
   const networksText = labels['jangada.networks'] ?? ''
   return {
     clusterId,
@@ -161,7 +165,12 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
     hash,
     bootId: labels['jangada.boot'] ?? '',
     restarts,
-    stop: { before: before.split(',').filter(Boolean), signal: signal || undefined, graceMs },
+    stop: {
+      before: before.split(',').filter(Boolean),
+      signal: signal || undefined,
+      graceMs,
+      ...(preStop && { preStop }),
+    },
     ...(overlay && { overlay }),
     ...(networksText !== '' && { networks: readNetworks(networksText) }),
     ...(engineInstance !== '' && { engineInstance }),
@@ -210,6 +219,15 @@ export function hostUnitOf(
   return imageId === container.imageDigest ? { clusterId, unit: unit as UnitName } : undefined
 }
 
+/** The label of a foreign container may be anything. */
+function readPreStop(text = ''): StopHooks | undefined {
+  try {
+    return text === '' ? undefined : (JSON.parse(text) as StopHooks)
+  } catch {
+    return undefined
+  }
+}
+
 function readCount(text: string | undefined): number | undefined {
   if (text === undefined || !/^\d{1,16}$/.test(text)) return undefined
   const value = Number(text)
@@ -220,6 +238,24 @@ function readCount(text: string | undefined): number | undefined {
  * The new name for a container that the engine cannot remove. Renaming frees the old name for the next container.
  */
 export const leftoverName = (name: string, id: string): string => `${name}-left-${id.slice(0, 12)}`
+
+/** Ends the name of a container whose post-start hooks have not succeeded yet. Unlike a label, a name can change. */
+export const postStartSuffix = '.starting'
+
+/** Ends the name of the container of a pre-start hook. `index` begins at 0. */
+export const preStartSuffix = (index: number, ignoreFailure: boolean): string =>
+  `.pre-start-${index + 1}${ignoreFailure ? '-optional' : ''}`
+
+const hookSuffix = /\.(?:starting|pre-start-(\d+)(-optional)?)(?=$|-left-\w{12}$)/
+
+/** False for the container of a pre-start hook, and for one that waits for its post-start hooks. */
+export const isPastHooks = ({ name }: { readonly name: string }): boolean => !hookSuffix.test(name)
+
+/** Undefined unless the container is that of a pre-start hook. */
+export function preStartOf({ name }: { readonly name: string }) {
+  const [, number, optional] = hookSuffix.exec(name) ?? []
+  return number ? { index: Number(number) - 1, ignoreFailure: optional !== undefined } : undefined
+}
 
 /** The name of a container that may start while the container of the previous unit file is still running. */
 export const nameWithHash = (name: string, hash: string): string => `${name}.h${hash.slice(0, 8)}`

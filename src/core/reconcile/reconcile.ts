@@ -11,7 +11,8 @@
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It is still running although the fencer (`Fencing=stop`) or the agent has already tried to stop it.
  *
- * With `RestartUnhealthy=true`, an unhealthy container is stopped too (`history.ts`). The agent also
+ * With `RestartUnhealthy=true`, an unhealthy container is stopped too, and so is one whose post-start hook has failed
+ * (`history.ts`). The container of a pre-start hook is its unit's current container while it runs. The agent also
  * stops a job instance that exceeds its job's limits (`node/agent/job-instances.ts`).
  *
  * The caller must never pass placements that are older than those of an earlier call.
@@ -26,10 +27,11 @@ import {
   withBefore,
   withLinks,
 } from './dependencies.ts'
-import { hostUnitOf, ownerOf } from './labels.ts'
+import { hostUnitOf, isPastHooks, ownerOf, postStartSuffix } from './labels.ts'
 import {
   keepsOldContainer,
   chooseCurrentContainer,
+  findDoneHooks,
   newHistory,
   type OwnedContainer,
   updateHistory,
@@ -53,6 +55,7 @@ import type {
   DesiredUnit,
   ReconcileInput,
   ReconcileResult,
+  StopRule,
   UnitState,
   UnitHistory,
   UnitRules,
@@ -190,7 +193,12 @@ function makeViews(
     }
     const history = updateHistory(withFenced(view, input.fenced), input.bootId, input.nowMs)
     const current = chooseCurrentContainer(view.desired, view.containers, history)
-    return { ...view, history, current }
+    return {
+      ...view,
+      history,
+      current,
+      doneHooks: findDoneHooks({ ...view, history }, input.bootId),
+    }
   })
 }
 
@@ -235,6 +243,7 @@ function readLocalUnits(
 
 function stateOf(view: UnitView, desired: DesiredUnit, nowMs: number): DependencyState {
   const { current, work, history } = view
+  if (current !== undefined && !isPastHooks(current)) return 'starting'
   if (current !== undefined) return work?.kind === 'remove' ? 'ended' : 'active'
   if (desired.fileState.kind === 'refused') return 'ended'
   if (desired.ended !== undefined) return 'ended'
@@ -277,6 +286,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   }
   const surplus = view.containers.filter((each) => isRunning(each) && each !== view.current)
   const postponed =
+    runPostStartHooks(view, desired) ??
     waitForMove(view, surplus) ??
     pullNewImageFirst(view, desired, surplus, nowMs) ??
     startBesideOldContainer(view, desired, localUnits, nowMs)
@@ -290,6 +300,13 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   }
   if (view.current !== undefined) return decideWhileRunning(view, desired, localUnits)
   return decideWhileNotRunning(view, desired, localUnits, nowMs)
+}
+
+function runPostStartHooks(view: UnitView, { fileState, hash }: DesiredUnit): Decision | undefined {
+  const { name: unit, current: container } = view
+  if (fileState.kind !== 'ready' || !container?.name.endsWith(postStartSuffix)) return undefined
+  const action = { kind: 'post-start', unit, hash, container } as const
+  return { unitState: unitStates.ofCurrentContainer(view), action }
 }
 
 /**
@@ -415,11 +432,14 @@ function decideWhileRunning(
     )
   }
   // Remove the containers of earlier runs, now that the new container is running.
-  const leftovers = view.containers.filter((each) => each !== view.current && isRemovable(each))
+  const leftovers = leftoversOf(view)
   return leftovers.length === 0 ? { unitState } : removeContainers(view, leftovers, unitState)
 }
 
 const isRemovable = ({ state }: OwnedContainer): boolean => state !== 'removing'
+
+const leftoversOf = ({ containers, current, doneHooks }: UnitView): readonly OwnedContainer[] =>
+  containers.filter((each) => each !== current && isRemovable(each) && !doneHooks?.includes(each))
 
 function decideWhileNotRunning(
   view: UnitView,
@@ -457,10 +477,11 @@ function decideWhileNotRunning(
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }
   const restarts =
     history.restarts + (lastRun === undefined || isFailedPull(lastRun.result) ? 0 : 1)
-  const leftovers = view.containers.filter(isRemovable).map(({ id }) => id)
+  const leftovers = leftoversOf(view).map(({ id }) => id)
+  const hooks = view.doneHooks?.length ? { hooksDone: view.doneHooks.length } : {}
   return {
     unitState: unitStates.preparing(view),
-    action: { kind: 'start', unit: name, generation, hash, restarts: restarts, leftovers },
+    action: { kind: 'start', unit: name, generation, hash, restarts, leftovers, ...hooks },
   }
 }
 
@@ -479,6 +500,8 @@ function decideAfterEnd(
   return { unitState: { ...unitState, final: true } }
 }
 
+const withoutHooks = ({ preStop: _preStop, ...stop }: StopRule): StopRule => stop
+
 function removeContainers(
   view: UnitView,
   containers: readonly OwnedContainer[],
@@ -487,7 +510,7 @@ function removeContainers(
   const toRemove = containers.filter(isRemovable).map((each): ContainerToRemove => ({
     id: each.id,
     running: isRunning(each),
-    stop: each.owner.stop,
+    stop: isPastHooks(each) ? each.owner.stop : withoutHooks(each.owner.stop),
     ...(each.owner.overlay && { address: each.owner.overlay.address }),
   }))
   if (toRemove.length === 0) return { unitState }
@@ -506,8 +529,7 @@ function historyAfterAction(
   history: UnitHistory,
   action: Action | undefined,
 ): UnitHistory {
-  if (action === undefined || action.kind === 'cancel' || action.kind === 'pull-images')
-    return history
+  if (action?.kind !== 'start' && action?.kind !== 'remove') return history
   const ids = action.kind === 'start' ? action.leftovers : action.containers.map(({ id }) => id)
   const hasRun = new Set(containers.filter(({ state }) => state !== 'created').map(({ id }) => id))
   const wasRunning = history.running !== undefined && ids.includes(history.running.containerId)

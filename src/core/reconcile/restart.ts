@@ -7,6 +7,7 @@
  * (`core/placement/constraints/crash-loop.ts`).
  */
 import { assertNever } from '../../base/assert.ts'
+import { hookFailureMessage, isHookFailureMessage } from '../../base/units/hooks.ts'
 import type { RestartPolicy, RunResult, UnitRules } from './types.ts'
 
 /** A run of at least this length resets the delay. The value is systemd's StartLimitIntervalSec. */
@@ -15,6 +16,8 @@ export const steadyRunMs = 10_000
 const delayMsMin = 100
 /** The delay doubles up to this value. A longer `RestartSec=` is used unchanged. */
 const delayMsMax = 60_000
+/** The shortest delay after a failed hook. The leader judges a failure only if it lasts. */
+export const hookRetryMsMin = 5000
 
 /**
  * Wait this long before reporting that a unit has ended permanently, so that exits during a shutdown are not reported.
@@ -40,7 +43,9 @@ const signalOf = (exitCode: number): number | undefined =>
 function classOf(result: RunResult, ignoreFailure: boolean): ResultClass {
   switch (result.kind) {
     case 'exited':
-      return result.exitCode === 0 || ignoreFailure ? 'clean' : 'exit-code'
+      return result.exitCode === 0 || (ignoreFailure && !isFailedHook(result))
+        ? 'clean'
+        : 'exit-code'
     // When `docker rm -f` removes a container, its docker client exits with 137.
     case 'vanished':
       return ignoreFailure ? 'clean' : 'exit-code'
@@ -71,6 +76,9 @@ const restartsAfter: Readonly<Record<RestartPolicy, readonly ResultClass[]>> = {
  */
 export const isFailedPull = (result: RunResult): boolean =>
   result.kind === 'start-failed' && result.isImageFailure && !result.timedOut
+
+export const isFailedHook = (result: RunResult | undefined): boolean =>
+  result !== undefined && isHookFailureMessage(describeRunResult(result))
 
 /**
  * Whether the unit starts again. A failed pull is always repeated, whatever `Restart=` says, as in kubelet
@@ -145,6 +153,12 @@ const mebibytesText = (bytes: number): string => `${Number((bytes / 2 ** 20).toF
 export function describeRunResult(result: RunResult): string {
   switch (result.kind) {
     case 'exited': {
+      const { hook, lastLine, ...exit } = result
+      if (hook !== undefined)
+        return hookFailureMessage(
+          hook,
+          describeRunResult(exit) + (lastLine ? `: "${lastLine}"` : ''),
+        )
       const signal = signalOf(result.exitCode)
       if (result.outOfMemory !== undefined) return describeOutOfMemory(signal, result)
       return signal === undefined ? `exit code ${result.exitCode}` : `ended by signal ${signal}`

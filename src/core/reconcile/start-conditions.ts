@@ -10,6 +10,7 @@ import { assertNever } from '../../base/assert.ts'
 import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { dependsOn, launchedUnitsMatching, type LocalUnits } from './dependencies.ts'
 import type { UnitView } from './history.ts'
+import { isPastHooks } from './labels.ts'
 import { isFailedRun } from './restart.ts'
 import type { UnitRules } from './types.ts'
 
@@ -40,14 +41,18 @@ export function unmetCondition(
   return undefined
 }
 
-function reasonToWaitFor(
-  { name, current, history, desired }: UnitView,
-  kind: StartCondition['kind'],
-): string | undefined {
+function reasonToWaitFor(view: UnitView, kind: StartCondition['kind']): string | undefined {
+  const { name, history, desired } = view
+  const current = view.current && isPastHooks(view.current) ? view.current : undefined
+  const rules = desired?.fileState.kind === 'ready' ? desired.fileState.rules : undefined
   const result = history?.lastRun?.result
+  const hasSucceeded =
+    desired?.ended?.active === 'inactive' ||
+    (result?.kind === 'exited' && !isFailedRun(result, rules?.ignoreFailure ?? false))
   switch (kind) {
     case 'started': {
-      const hasRun = result?.kind === 'exited' || desired?.ended !== undefined
+      const hasEnded = result?.kind === 'exited' || desired?.ended !== undefined
+      const hasRun = rules?.hasStartHooks === true ? hasSucceeded : hasEnded
       return current !== undefined || hasRun ? undefined : `waits until ${name} has started`
     }
     case 'healthy':
@@ -55,14 +60,8 @@ function reasonToWaitFor(
         return `waits until ${name} is healthy, but that unit has no health check`
       }
       return current?.health?.status === 'healthy' ? undefined : `waits until ${name} is healthy`
-    case 'completed': {
-      const ignoreFailure =
-        desired?.fileState.kind === 'ready' && desired.fileState.rules.ignoreFailure
-      const hasSucceeded =
-        desired?.ended?.active === 'inactive' ||
-        (result?.kind === 'exited' && !isFailedRun(result, ignoreFailure))
+    case 'completed':
       return hasSucceeded ? undefined : `waits until ${name} has completed successfully`
-    }
     default:
       return assertNever(kind)
   }

@@ -4,14 +4,14 @@
  */
 import { exposedPortsMax } from '../../base/protocols/docker-api.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
-import { nameWithHash } from './labels.ts'
+import { isPastHooks, nameWithHash } from './labels.ts'
 import type { ContainerAddress, UnitRules } from './types.ts'
 
-const isServing = ({ state, health }: OwnedContainer): boolean =>
-  state === 'running' && (health?.status ?? 'healthy') === 'healthy'
+const isServing = ({ name, state, health }: OwnedContainer): boolean =>
+  state === 'running' && isPastHooks({ name }) && (health?.status ?? 'healthy') === 'healthy'
 
 const hasHashInName = (container: OwnedContainer | undefined): boolean =>
-  container?.name.endsWith(nameWithHash('', container.owner.hash)) === true
+  container?.name.includes(nameWithHash('', container.owner.hash)) === true
 
 const keptContainers = ({ containers, history }: UnitView): readonly OwnedContainer[] =>
   containers.filter(
@@ -58,6 +58,9 @@ export function addressesOf(
 
 /** The start time of the unit's healthy container. Infinity if there is none, even if the unit has completed. */
 export function healthyContainerStartMs({ current, history }: UnitView): number {
-  const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
+  const isHealthy =
+    current !== undefined &&
+    isPastHooks(current) &&
+    (current.health?.status ?? 'healthy') === 'healthy'
   return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
 }

@@ -2,6 +2,7 @@
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
+import type { StopHooks } from '../../base/units/hooks.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
 
@@ -10,6 +11,8 @@ export type RestartPolicy =
 
 /** How to stop a container: send the signals `before`, then `signal`, then SIGKILL after `graceMs`. */
 export interface StopRule {
+  /** These run before the first signal, unless the container has never completed its start. */
+  readonly preStop?: StopHooks
   /** Signals to send first, without waiting for their effect. */
   readonly before: readonly string[]
   /** Undefined means the container's own stop signal. */
@@ -57,6 +60,8 @@ export interface UnitRules {
    * permanently, because that controller tracks where the result is stored.
    */
   readonly isJobInstance?: boolean
+  /** The unit has pre-start or post-start hooks. */
+  readonly hasStartHooks?: boolean
 }
 
 /** The final state of a unit, as recorded in the store. */
@@ -143,7 +148,7 @@ export type Work =
   | {
       readonly kind: 'start'
       readonly hash: string
-      readonly phase: 'preparing' | 'pulling' | 'waiting-for-client' | 'starting'
+      readonly phase: 'preparing' | 'pulling' | 'waiting-for-client' | 'starting' | 'start-post'
       /** The progress of the pull, as text. */
       readonly message: string
     }
@@ -158,12 +163,23 @@ export type RunResult =
       readonly exitCode: number
       /** Present when the kernel killed a process of the container for lack of memory. */
       readonly outOfMemory?: { readonly limitBytes: number | undefined }
+      /** The exit code is that of this hook. */
+      readonly hook?: string
+      /** Only for a post-start hook, whose output is not that of the container. */
+      readonly lastLine?: string
     }
   /** The container was removed, but not by the agent. */
   | { readonly kind: 'vanished'; readonly containerId: string }
   /** The agent stops the container because of `RestartUnhealthy=`. `output` is the health check's output. */
   | { readonly kind: 'unhealthy'; readonly output: string }
   | ({ readonly kind: 'start-failed' } & StartFailure)
+
+export interface HookFailure {
+  /** See `hookName`. */
+  readonly hook: string
+  readonly exitCode: number
+  readonly lastLine: string
+}
 
 export interface StartFailure {
   readonly timedOut: boolean
@@ -214,7 +230,8 @@ export interface UnitHistory {
         readonly atMs: number
         /** The engine may have ended the container; see `running`. Absent when the cause is known. */
         readonly engineWasDown?: true
-        /** The agent is still stopping the unhealthy container. `atMs` is set again when that is done. */
+        /** The agent is still stopping the container, which is unhealthy or whose hook has failed.
+         `atMs` is set again when that is done. */
         readonly isStopping?: true
       }
     | undefined
@@ -239,6 +256,15 @@ export type Action =
       readonly hash: string
       readonly restarts: number
       readonly leftovers: readonly string[]
+      /** The number of pre-start hooks that have succeeded, if any. If the unit has more, start the next one instead. */
+      readonly hooksDone?: number
+    }
+  /** Run the post-start hooks, and then remove `postStartSuffix` from the container's name. */
+  | {
+      readonly kind: 'post-start'
+      readonly unit: UnitName
+      readonly hash: string
+      readonly container: Pick<ObservedContainer, 'id' | 'name'>
     }
   /** Pull the images for the next start, while the unit's old container still runs. */
   | { readonly kind: 'pull-images'; readonly unit: UnitName; readonly hash: string }

@@ -4,11 +4,18 @@
  */
 import { resultLostSubState } from '../../base/units/jobs.ts'
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
-import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
+import {
+  describeFailedCheck,
+  describeRunResult,
+  isFailedHook,
+  isFailedRun,
+  isFailedPull,
+} from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
 import { isRegistryDigest } from '../../base/units/image-digests.ts'
 import { isPoolingMessage } from '../../base/units/waiting-messages.ts'
-import { registryDigestLabel } from './labels.ts'
+import { hookName } from '../../base/units/hooks.ts'
+import { isPastHooks, preStartOf, registryDigestLabel } from './labels.ts'
 
 /**
  * After this many failed pulls the update is reported as blocked. A registry that fails once or twice must not cause a
@@ -38,7 +45,8 @@ function oldContainerFields(
 ): ReturnType<typeof containerFields> & Pick<UnitState, 'isNotReady'> {
   const container = view.containers.find(isRunning)
   const isHealthy = (container?.health?.status ?? 'healthy') === 'healthy'
-  return { ...containerFields(container), ...(!isHealthy && { isNotReady: true }) }
+  const isReady = isHealthy && (container === undefined || isPastHooks(container))
+  return { ...containerFields(container), ...(!isReady && { isNotReady: true }) }
 }
 
 const newest = (view: UnitView): OwnedContainer | undefined =>
@@ -115,6 +123,7 @@ export const runningUnreadable = (unitState: UnitState, why: string): UnitState 
 export function ofCurrentContainer(view: UnitView): UnitState | undefined {
   const { current } = view
   if (current === undefined) return undefined
+  if (!isPastHooks(current)) return runningHook(view, current)
   return {
     ...commonFields(view),
     active: 'active',
@@ -123,6 +132,15 @@ export function ofCurrentContainer(view: UnitView): UnitState | undefined {
     ...(current.health && { health: current.health.status }),
     ...((current.volumes ?? current.anonymousVolumePaths) && { hasVolume: true }),
     message: current.state === 'paused' ? 'its container is paused' : healthText(current.health),
+  }
+}
+
+function runningHook(view: UnitView, container: OwnedContainer): UnitState {
+  const hook = preStartOf(container)
+  return {
+    ...{ ...preparing(view), ...containerFields(container), isNotReady: true },
+    sub: hook ? 'start-pre' : 'start-post',
+    message: `it runs its ${hook ? hookName('pre-start', hook.index) : 'post-start hooks'}`,
   }
 }
 
@@ -139,7 +157,7 @@ export function stopping(view: UnitView, message: string): UnitState {
     sub: 'stop',
     ...containerFields(running ?? newest(view)),
     ...(isUnhealthy && { health: 'unhealthy' }),
-    message: isUnhealthy ? describeRunResult(result) : message,
+    message: result && (isUnhealthy || isFailedHook(result)) ? describeRunResult(result) : message,
   }
 }
 
@@ -254,7 +272,7 @@ export const resultLost = (view: UnitView): UnitState => ({
 
 export function duringWork(view: UnitView): UnitState {
   const { work } = view
-  if (work?.kind === 'start') {
+  if (work?.kind === 'start' && work.phase !== 'start-post') {
     const { phase } = work
     const sub = phase === 'preparing' ? 'start-pre' : phase === 'starting' ? 'start' : phase
     return {

@@ -185,6 +185,7 @@ const eventKinds = {
   'unit.failed': 'public',
   'unit.fenced': 'public',
   'unit.healthy': 'public',
+  'unit.hook-failed': 'public',
   'unit.image-pull-failed': 'public',
   'unit.inactive': 'public',
   'unit.launched': 'public',

@@ -1,4 +1,5 @@
 /** Judges one replica from its placements and from what their agents report. */
+import { isHookFailureMessage } from '../../base/units/hooks.ts'
 import { lockedVolumeMessage } from '../../base/units/waiting-messages.ts'
 import type { CrashRecord, FinalStateRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Copy } from './types.ts'
@@ -54,7 +55,12 @@ const starting = { kind: 'starting', reason: 'it is starting' } as const
 function ofState(state: UnitStateRecord): Condition {
   const { load, active, sub, health, message, restarts, containerId } = state
   const cannotRun = load === 'error' || sub === 'image-pull-backoff' || state.isUpdateBlocked
-  if (cannotRun === true || active === 'failed' || health === 'unhealthy')
+  if (
+    cannotRun === true ||
+    active === 'failed' ||
+    health === 'unhealthy' ||
+    isHookFailureMessage(message)
+  )
     return { kind: 'failed', reason: message }
   if (active === 'active' && health !== 'starting')
     return {

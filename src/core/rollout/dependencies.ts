@@ -69,7 +69,7 @@ export class Dependencies {
 }
 
 function hasReached(
-  { change, condition, unit, restartedMs }: Replica,
+  { change, condition, unit, restartedMs, rules }: Replica,
   kind: StartCondition['kind'],
   isAcrossMachines: boolean,
 ): boolean {
@@ -78,7 +78,9 @@ function hasReached(
   // Units on one machine lose it together, so there an exit counts before the store has recorded it.
   if (kind === 'completed')
     return condition.kind === 'completed' || (condition.kind === 'exited' && !isAcrossMachines)
-  const hasRun = unit.ended !== undefined || restartedMs !== undefined
+  // A run that has ended may have ended before its hooks.
+  if (rules.hasStartHooks && condition.kind === 'crashing') return false
+  const hasRun = !rules.hasStartHooks && (unit.ended !== undefined || restartedMs !== undefined)
   if (condition.kind === 'starting') return hasRun || condition.isRunning === true
   return hasRun || (condition.kind !== 'unplaced' && condition.kind !== 'failed')
 }

@@ -129,6 +129,12 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
   const isDeployedWhileStopped =
     service.status?.phase === 'stopped' && service.status.finished !== deploymentOf(service.record)
   const mayRegroup = !replicas.some(({ change, turn }) => change !== 'file' && turn?.mustRun)
+  // Replicas that wait for a sibling cannot make room for it.
+  const goFirst = new Set(
+    launched.flatMap(({ change, unit, rules }) =>
+      (change ?? unit.hold) === undefined ? [] : rules.startConditions.map((each) => each.unit),
+    ),
+  )
   for (const replica of outdated.toSorted((a, b) => rankOf(a) - rankOf(b))) {
     const rule = ruleOf(replica, service, launched.length)
     const isRisky = isOpen && rule !== undefined && replica.change === 'file'
@@ -148,7 +154,9 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
       continue
     }
     const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism
-    const hasRoom = inTurn.size + setbacks + created < rule.parallelism && mayStop
+    const hasRoom =
+      goFirst.has(replica.unit.name) ||
+      (inTurn.size + setbacks + created < rule.parallelism && mayStop)
     const isBarred = replica.change === 'file' && replica.wanted.revision === failed
     if (!isForced && !inTurn.has(replica) && (!hasRoom || isBarred)) continue
     moves.set(replica, turnOf(replica, rule, input))

@@ -15,6 +15,8 @@ export interface RolloutRules {
   /** `OrderScope=cluster`. */
   readonly isOrderedAcrossMachines: boolean
   readonly isGlobal: boolean
+  /** The unit has pre-start or post-start hooks. */
+  readonly hasStartHooks?: boolean
   /** The container runs to its end once: a one-off container, or a unit with `hasJobMode`. */
   readonly task: 'one-off' | 'job-mode' | undefined
   readonly secrets: readonly string[]

@@ -1,12 +1,13 @@
 /**
  * Parses the `Exec…=` lines of a container unit. `ExecStart=` is one `docker run` command. The other lines are Docker
- * commands for the unit's own container or for an image. They are parsed here, so that the machines need no shell and
+ * commands for the unit's own container or for an image, or hooks (`hooks.ts`). They are parsed here, so that the machines need no shell and
  * no Docker client. Any other command is left out with a warning, provided that nothing depends on it. A command that
  * cannot be left out is refused here, and the unit has to run as a host unit, under the machine's systemd.
  */
 import { parseNetworkCreate } from './docker/network-create.ts'
 import { isImageReference } from './docker/run.ts'
 import { splitOnce, parseInteger } from './docker-values.ts'
+import { readHook } from './hooks.ts'
 import {
   type HostCommand,
   programRefusal,
@@ -283,6 +284,31 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
   if (subcommand === 'kill' || subcommand === 'rm' || subcommand === 'stop') {
     return readOwnAction(subcommand, words, unexpandedWords, context)
   }
+  const hook = hookOf(phase, subcommand, command, context)
+  return hook
+    ? { kind: 'step', action: hook }
+    : readOtherCommand(subcommand, command, unexpandedWords)
+}
+
+function hookOf(
+  phase: Step['phase'],
+  subcommand: string,
+  command: HostCommand,
+  { resolver, ownContainer: { isKnown, name } }: StepContext,
+): Step['action'] | undefined {
+  const expected = phase === 'start-pre' ? 'run' : phase === 'stop-post' ? undefined : 'exec'
+  // A hook has no input, and does not depend on the failure of another command.
+  if (subcommand !== expected || command.joinedBy?.startsWith('|')) return undefined
+  const isOwnName = (word: UnexpandedText) => !isKnown || expandValue(word, resolver) === name
+  return readHook(expected, dockerWords(command)?.slice(1) ?? [], isOwnName)
+}
+
+/** A Docker command that becomes no step. */
+function readOtherCommand(
+  subcommand: string,
+  command: HostCommand,
+  unexpandedWords: readonly UnexpandedText[],
+): Outcome {
   if (subcommand === 'login') {
     return ignoreCommand(
       'docker login: this line has no effect. Run "jangada secret registry login" once for all machines, and remove this line: ' +
@@ -339,11 +365,12 @@ const adviceForStep: Readonly<Record<string, string>> = {
     'the machines do not build images: build the image once, push it to a registry and use it in ExecStart=',
   create: 'for data that several containers share, use a volume with a name: --volume NAME:/path',
   exec:
-    'let the image run this command when the container starts, or run it in another unit that connects to the ' +
-    'port of this container',
+    'a hook is in ExecStartPost= or ExecStop=, names the --name of the container of this unit, and has no flags but ' +
+    '--env, --user, --workdir and --privileged',
   run:
     'a container unit is one container: write it in ExecStart= without -d, or create another unit for this command ' +
-    'and write that unit in After=',
+    'and write that unit in After=. For a hook, write ExecStartPre=docker run --volumes-from NAME, with the --name ' +
+    'of the container of this unit, and no other flags but --rm, --env, --user, --workdir and --privileged',
   start: 'write its "docker run" line in another unit, and write that unit in After=',
 }
 

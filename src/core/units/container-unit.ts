@@ -225,7 +225,7 @@ function registriesOf(
   hasEnvironmentFiles: boolean,
 ): ContainerUnitSpec['registries'] {
   const pulled = steps.flatMap(({ action }) =>
-    action.kind === 'pull'
+    'image' in action && action.image
       ? [knownRegistryOf(expandValue(action.image, { ...resolver, budget: wordBudget() }))]
       : [],
   )
@@ -417,7 +417,7 @@ function readAllSteps(
         report(line, `${key}=: ${refusalReason}`)
         return steps
       }
-      if (found.steps.length > 0 && phase === 'start-post') {
+      if (phase === 'start-post' && found.steps.some(({ action }) => action.kind !== 'hook')) {
         diagnostics.warn(
           line,
           `${key}= has no effect, because it would stop or remove the container that has just started`,

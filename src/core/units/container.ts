@@ -9,6 +9,7 @@ import { fileBudget, wordBudget } from './syntax/budget.ts'
 import type { Budget } from './syntax/budget.ts'
 import { expandRunWords } from './docker/empty-variables.ts'
 import { parseEnvironmentFile } from './syntax/environment.ts'
+import { expandHook, hookSteps } from './hooks.ts'
 import { redactValues } from './redaction.ts'
 import type { FileRead } from './docker/draft.ts'
 import { parseDockerRun } from './docker/run.ts'
@@ -16,7 +17,13 @@ import type { RunLine } from './docker/run.ts'
 import { problemsMax } from './syntax/options.ts'
 import { replaceFlagWithKey } from './sections/quadlet.ts'
 import { stopRule } from './sections/service.ts'
-import type { ExpansionResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
+import type {
+  ExpansionResult,
+  MachineFacts,
+  UnitProblem,
+  ContainerUnitSpec,
+  Step,
+} from './types.ts'
 import { expandValue, placeholderReason } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
@@ -25,6 +32,7 @@ export type PlannedUnit = Pick<
   ContainerUnitSpec,
   'container' | 'environment' | 'environmentFiles' | 'steps' | 'kind' | 'timeoutStopMs' | 'killMode'
 > & {
+  readonly instance?: string
   /**
    * An empty variable can make a flag more permissive: with an empty `IP`, `-p ${IP}:80:80` publishes the port on every
    * address. The unit is then refused, unless the caller only inspects the result and sets this field.
@@ -90,16 +98,29 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
     // All values are known by now, so the placeholder character for unknown values must have come from a file.
     return { kind: 'problem', problems: problemsOf(unit, [placeholderReason]) }
   }
-  const stopSeconds = container.StopTimeout
   return {
     kind: 'ready',
     container,
-    stop: stopRule(unit, stopSeconds === undefined ? undefined : stopSeconds * 1000),
+    ...lifecycleOf(unit, container.StopTimeout, resolver),
     pullPolicy,
     pulls: pullsBeforeStart(unit, resolver),
     secrets,
     blobMounts,
     sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
+  }
+}
+
+/** The time limit of pre-stop hooks with `TimeoutStopSec=infinity`. A hook must not block a drain for good. */
+const preStopMsMax = 3_600_000
+
+function lifecycleOf(unit: PlannedUnit, stopSeconds: number | undefined, resolver: Resolver) {
+  const hooksOf = (phase: Step['phase']) =>
+    hookSteps(unit, phase).map((step) => expandHook(step, resolver))
+  const preStop = { hooks: hooksOf('stop'), limitMs: unit.timeoutStopMs ?? preStopMsMax }
+  const stop = stopRule(unit, stopSeconds === undefined ? undefined : stopSeconds * 1000)
+  return {
+    ...{ preStart: hooksOf('start-pre'), postStart: hooksOf('start-post') },
+    stop: preStop.hooks.length > 0 ? { ...stop, preStop } : stop,
   }
 }
 
@@ -120,14 +141,17 @@ const pullsBeforeStart = (
   )
 
 /**
- * The values that the `docker run` line takes from environment files and that might be passwords.
+ * The values that the `docker run` line and the hooks take from environment files and that might be passwords.
  */
 function possiblePasswords(
   unit: PlannedUnit,
   variables: ReadonlyMap<string, string>,
   fromFiles: ReadonlySet<string>,
 ): readonly string[] {
-  const used = unit.container.words
+  const hookWords = unit.steps.flatMap(({ action }) =>
+    action.kind === 'hook' ? [...action.command, ...action.variables] : [],
+  )
+  const used = [...unit.container.words, ...hookWords]
     .flat()
     .flatMap((part) => (part.kind === 'variable' && fromFiles.has(part.name) ? part.name : []))
   const values = [...new Set(used)].map((name) => variables.get(name) ?? '')

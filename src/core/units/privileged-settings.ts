@@ -9,7 +9,7 @@
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
  * setting: as a flag, as a key of `[Container]`, or with variables. Outside `ExecStart=`, only `docker network create`
- * needs a rule. All other commands in `Exec…=` lines only pull images or stop the unit's own container.
+ * and `--privileged` of a hook need a rule. Apart from that flag, a hook has no more access than the unit's container.
  *
  * Only a machine knows what the name of a volume, a network or an image stands for. Its agent checks these objects
  * (`node/agent/resources/privileged-objects.ts`).
@@ -296,6 +296,9 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
   const settings = [
     ...environmentFiles(options),
     ...privilegedNetworks(spec),
+    ...(spec.steps.some(({ action }) => action.kind === 'hook' && action.isPrivileged)
+      ? [{ line: 0, setting: '--privileged of a hook', ...hostPermissions }]
+      : []),
     ...fileFlags(spec, files, uses),
     ...uses.map((each) => locate(each, spec.container)),
   ]

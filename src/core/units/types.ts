@@ -4,6 +4,7 @@ import type { BlobMount } from '../../base/units/blobs.ts'
 import type { ContainerSpec, NetworkSpec } from '../../base/units/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
+import type { Hook, StopHooks } from '../../base/units/hooks.ts'
 import type { JobInstance } from '../../base/units/jobs.ts'
 import type {
   PlacementRules,
@@ -115,6 +116,20 @@ export interface Step {
     | { readonly kind: 'stop'; readonly graceMs: number | undefined }
     | { readonly kind: 'remove' }
     | { readonly kind: 'sleep'; readonly sleepMs: number }
+    | HookAction
+}
+
+/** A `Hook` whose values are not expanded yet. */
+export interface HookAction {
+  readonly kind: 'hook'
+  readonly image?: UnexpandedText
+  readonly command: readonly UnexpandedText[]
+  readonly variables: readonly UnexpandedText[]
+  readonly user: UnexpandedText | undefined
+  readonly directory: UnexpandedText | undefined
+  readonly isPrivileged: boolean
+  /** Only this instance of the template runs the hook. */
+  readonly instance?: string | undefined
 }
 
 /**
@@ -122,6 +137,8 @@ export interface Step {
  * grace period.
  */
 export interface StopRule {
+  /** These run before the first signal. */
+  readonly preStop?: StopHooks
   /** Signals that are sent first, without waiting for their effect. */
   readonly before: readonly string[]
   /** Undefined means the container's own stop signal (from `--stop-signal` or the image, or else SIGTERM). */
@@ -201,7 +218,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    */
   readonly image: string
   /**
-   * The registries of the image and of the `docker pull` steps. `any` if an environment file, which only a privileged
+   * The registries of the image, the `docker pull` steps and the hooks. `any` if an environment file, which only a privileged
    * unit can have, may choose a registry.
    */
   readonly registries: readonly string[] | 'any'
@@ -326,6 +343,8 @@ export type ExpansionResult =
       readonly kind: 'ready'
       readonly container: ContainerSpec
       readonly stop: StopRule
+      readonly preStart: readonly Hook[]
+      readonly postStart: readonly Hook[]
       readonly pullPolicy: PullPolicy
       /** The images of `docker pull` steps, in order. They are pulled before the start. */
       readonly pulls: readonly { readonly image: string; readonly ignoreFailure: boolean }[]

@@ -5,7 +5,15 @@
 import { assert, assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import type { Action, ContainerToRemove, Work } from '../../core/reconcile/types.ts'
+import { hookName } from '../../base/units/hooks.ts'
+import type {
+  Action,
+  ContainerToRemove,
+  HookFailure,
+  StopRule,
+  Work,
+} from '../../core/reconcile/types.ts'
+import { redactValues } from '../../core/units/redaction.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -18,6 +26,8 @@ import {
   Starts,
   type StartsOptions,
 } from './starts/starts.ts'
+import { cannotRunCode, runHooks } from './hooks.ts'
+import { resolveContainer } from './unit-container.ts'
 import { waitsForOperator } from '../../base/units/waiting-messages.ts'
 
 /** Pause before the next request to an engine that has failed. */
@@ -35,8 +45,13 @@ export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingCont
   readonly onStartEnded: (action: StartAction, outcome: StartOutcome) => void
   /** Called when the image pull for a changed unit has ended. `failure` is the reason if it failed. */
   readonly onImagesPulled: (unit: UnitName, hash: string, failure: string | undefined) => void
+  /** Called after the containers were listed again. */
+  readonly onPostStartFailed: (action: PostStartAction, failure: HookFailure) => void
+  readonly onPreStopFailed: (unit: UnitName, failure: HookFailure) => void
   readonly onChange: () => void
 }
+
+export type PostStartAction = Extract<Action, { kind: 'post-start' }>
 
 interface InFlight {
   work: Work
@@ -87,7 +102,7 @@ export class ActionRunner {
       case 'remove': {
         const { unit, graceMs } = action
         const containers = action.containers.map((each) =>
-          graceMs === undefined ? each : { ...each, stop: { ...each.stop, graceMs } },
+          graceMs === undefined ? each : { ...each, stop: withGrace(each.stop, graceMs) },
         )
         this.#begin(unit, { kind: 'remove', graceMs }, ({ abort }) =>
           this.#removeContainers(unit, containers, abort.signal),
@@ -103,6 +118,11 @@ export class ActionRunner {
         const { hash } = action
         const work: Work = { kind: 'start', hash, phase: 'preparing', message: '' }
         this.#begin(action.unit, work, (inFlight) => this.#start(action, inFlight))
+        return
+      }
+      case 'post-start': {
+        const work: Work = { kind: 'start', hash: action.hash, phase: 'start-post', message: '' }
+        this.#begin(action.unit, work, ({ abort }) => this.#postStart(action, abort.signal))
         return
       }
       default:
@@ -154,6 +174,31 @@ export class ActionRunner {
       await sleep(clock, engineDownPauseMs, inFlight.abort.signal)
     }
     if (!this.#isStopped) onStartEnded(action, outcome)
+  }
+
+  /** If the outcome is unknown, the container keeps its name, and the next reconciliation runs the hooks again. */
+  async #postStart(action: PostStartAction, signal: AbortSignal): Promise<void> {
+    const { specOf, refresh, onPostStartFailed, clock } = this.#options
+    const { unit, hash, container } = action
+    const spec = specOf(unit, hash)
+    if (spec === undefined) return
+    try {
+      const { postStart: hooks, sensitiveValues } = await resolveContainer(this.#options, spec)
+      const target = { unit, containerId: container.id, signal }
+      const limitMs = spec.timeoutStartMs ?? Infinity
+      const failure = await runHooks(this.#options, target, 'post-start', { hooks, limitMs })
+      if (failure === undefined) return await this.#starts.markStarted(container)
+      await refresh()
+      onPostStartFailed(action, {
+        ...failure,
+        lastLine: redactValues(failure.lastLine, sensitiveValues),
+      })
+    } catch (error) {
+      if (signal.aborted || isJangadaError(error, 'JGD_ENGINE_DOWN'))
+        return sleep(clock, engineDownPauseMs, signal)
+      const hook = hookName('post-start', 0)
+      onPostStartFailed(action, { hook, exitCode: cannotRunCode, lastLine: describeError(error) })
+    }
   }
 
   /**
@@ -240,6 +285,11 @@ export class ActionRunner {
     if (running) {
       if (address !== undefined) await addresses.waitUntilWithdrawn(address, abort)
       abort.throwIfAborted()
+      if (stop.preStop !== undefined && stop.preStop.limitMs > 1) {
+        const target = { unit, containerId: id, signal: abort }
+        const failure = await runHooks(this.#options, target, 'pre-stop', stop.preStop)
+        if (failure !== undefined) this.#options.onPreStopFailed(unit, failure)
+      }
       for (const signal of stop.before) await containers.sendSignal(id, signal)
       await containers.stop(id, stop.signal, stop.graceMs, abort)
     }
@@ -256,3 +306,9 @@ export class ActionRunner {
     }
   }
 }
+
+/** A user's grace period applies to the pre-stop hooks too. */
+const withGrace = ({ preStop, ...stop }: StopRule, graceMs: number): StopRule => ({
+  ...{ ...stop, graceMs },
+  ...(preStop && { preStop: { ...preStop, limitMs: graceMs } }),
+})

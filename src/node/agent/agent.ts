@@ -12,12 +12,17 @@ import { type UnitName, unitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import type { EndedInstances } from '../../core/jobs/results.ts'
 import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
-import { recordImagePull } from '../../core/reconcile/history.ts'
+import { recordFailedHook, recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
 import { stopInOrder } from '../../core/reconcile/stop-order.ts'
 import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
-import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
+import type {
+  DesiredUnit,
+  HookFailure,
+  UnitState,
+  UnitHistory,
+} from '../../core/reconcile/types.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
 import type { Timer } from '../../ports/clock.ts'
@@ -66,7 +71,7 @@ import { stateOf } from './status/unit-state.ts'
 import { UnitEvents } from './status/unit-events.ts'
 import { ExitsWhileEngineDown } from './engine/exits-while-engine-down.ts'
 import { Usage, type UsageContext } from './status/usage.ts'
-import { ActionRunner } from './action-runner.ts'
+import { ActionRunner, type PostStartAction } from './action-runner.ts'
 import { UnitBlobs, withBlobImages } from './resources/blobs.ts'
 import { KeptVolumes } from './volumes/kept-volumes.ts'
 import { HostPorts } from './resources/host-ports.ts'
@@ -590,6 +595,12 @@ export class Agent {
             : history
         })
       },
+      onPostStartFailed: (action, failure) => this.#recordFailedHook(action, failure),
+      onPreStopFailed: (unit, failure) => {
+        const nowMs = clock.monotonicMs()
+        const events = this.#unitEvents.preStopFailed({ unit, machine: machineId }, failure, nowMs)
+        for (const event of events) void this.#writeEvent(event)
+      },
       onStuck: (unit, id, error) => this.#stuckContainers.add(unit, id, error),
       onChange: () => this.#reconcile('work'),
     })
@@ -824,6 +835,20 @@ export class Agent {
     const desired = this.#placedUnits.desired?.find(({ name }) => name === action.unit)
     const details = { action, outcome, desired, nowMs: clock.monotonicMs() }
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))
+  }
+
+  /** A container that has ended takes its hooks with it. Its own exit is then the result of the run. */
+  #recordFailedHook(
+    { unit, hash, container: { id } }: PostStartAction,
+    failure: HookFailure,
+  ): void {
+    const desired = this.#placedUnits.desired?.find(({ name }) => name === unit)
+    const container = this.#engineWatch.containers?.find((each) => each.id === id)
+    if (desired?.hash !== hash || container?.state !== 'running') return
+    const nowMs = this.#options.clock.monotonicMs()
+    this.#updateHistory(unit, (history) =>
+      recordFailedHook(history, { ...failure, containerId: id }, desired, nowMs),
+    )
   }
 
   #updateHistory(unit: UnitName, change: (history: UnitHistory) => UnitHistory): void {

@@ -16,6 +16,7 @@ import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { ContainerUnitSpec, HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
+import { hasStartHooks } from '../../core/units/hooks.ts'
 import { parseHostUnit, parseUnit } from '../../core/units/unit.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -323,6 +324,7 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   restartDelayMs: spec.restartDelayMs,
   startLimit: spec.placement.global || spec.job ? noStartLimit : spec.startLimit,
   isJobInstance: spec.job !== undefined,
+  hasStartHooks: hasStartHooks(spec),
   ignoreFailure: spec.container.ignoreFailure,
   remainsAfterExit: spec.remainsAfterExit,
   restartsUnhealthy: spec.restartsUnhealthy,

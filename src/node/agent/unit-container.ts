@@ -137,7 +137,8 @@ export async function resolveContainer(
  * access checks for tokens and workers rely on `spec.blobs`, and so does blob cleanup.
  */
 function requireListedBlobs(ready: ReadyContainer, { blobs }: ContainerUnitSpec): ReadyContainer {
-  const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]
+  const images = [ready.container.Image, ...ready.preStart.flatMap(({ image }) => image ?? [])]
+  const used = [...images.map(blobOfImage), ...ready.blobMounts.map(({ digest }) => digest)]
   if (used.every((digest) => digest === undefined || blobs.includes(digest))) return ready
   throw new JangadaError(
     'JGD_UNIT_UNSUPPORTED',

@@ -13,6 +13,7 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { parseUnitName, unitTypeOf } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
+import { hasStartHooks } from '../../core/units/hooks.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -183,6 +184,7 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   return {
     ...{ update, startConditions, secrets, isGlobal: placement.global },
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
+    ...(hasStartHooks(spec) && { hasStartHooks: true }),
     task: spec.waitsForAttach ? 'one-off' : spec.hasJobMode ? 'job-mode' : undefined,
     networks: Object.fromEntries(own.map(({ network }) => [network.Name, JSON.stringify(network)])),
     groupPlacement: isGrouped ? toHex(sha1(utf8(JSON.stringify([placement, needs])))) : undefined,

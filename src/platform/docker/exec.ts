@@ -25,9 +25,11 @@ const execSettingsOf = ({
   variables = [],
   user,
   directory,
+  isPrivileged = false,
 }: Omit<ExecOptions, 'terminal'>) => ({
   Cmd: [...command],
   Env: [...variables],
+  Privileged: isPrivileged,
   ...(user !== undefined && { User: user }),
   ...(directory !== undefined && { WorkingDir: directory }),
 })
@@ -67,7 +69,8 @@ export async function dockerExec(
   const stream = await connection.call(() => exec.start(options))
   const execProcess = processOn(stream, terminal !== undefined, {
     resize: (size) => connection.read(() => exec.resize(size)),
-    exitCode: async () => (await connection.read(() => exec.inspect())).ExitCode ?? 0,
+    // The connection may have ended before the command. An unknown result is not a success.
+    exitCode: async () => (await connection.read(() => exec.inspect())).ExitCode ?? 255,
   })
   onAbort(signal, stream, () => void hangUp(connection, exec, id).then(() => stream.destroy()))
   if (terminal !== undefined) await execProcess.resize(terminal)

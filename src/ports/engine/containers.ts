@@ -145,6 +145,8 @@ export interface ExecOptions {
   readonly user?: string | undefined
   /** An absolute path. Undefined means the working directory of the container. */
   readonly directory?: string | undefined
+  /** The command gets all capabilities. */
+  readonly isPrivileged?: boolean
 }
 
 export interface ExecProcess {

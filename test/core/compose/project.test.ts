@@ -64,11 +64,11 @@ t.test('all problems are reported together, each with its line and a remedy', (t
     ports:
       - 80
       - eighty
-    post_start: [{command: a}]`)
+    provider: {type: a}`)
   t.match(errors, [
     'compose.yaml:4: services.web.enviroment: Compose has no such key: did you mean environment?',
     'compose.yaml:9: services.web.ports: eighty: expected',
-    'compose.yaml:10: services.web.post_start: this is not supported: let the command',
+    'compose.yaml:10: services.web.provider: this is not supported',
   ])
   t.match(warnings, ['compose.yaml:5: services.web.develop: this has no effect'])
   t.end()

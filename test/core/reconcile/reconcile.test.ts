@@ -245,6 +245,7 @@ t.test('of two running containers, the newest is kept', async (t) => {
 const optionalLabels = [
   'jangada.kind',
   'jangada.boot',
+  'jangada.pre-stop',
   'jangada.stop-before',
   'jangada.engine-instance',
   'jangada.overlay-address',

@@ -82,6 +82,8 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
   t.same(expandContainer(spec, file), {
     kind: 'ready',
     stop: { before: [], signal: undefined, graceMs: 3000 },
+    preStart: [],
+    postStart: [],
     pullPolicy: 'missing',
     pulls: [{ image: 'busybox:1.36', ignoreFailure: false }],
     container: {

@@ -4,10 +4,11 @@
  * - A user has stopped a unit in its `Requires=`.
  * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
  * - The unit is an instance of a job and has timed out.
+ * - Its post-start hooks have not succeeded.
  * - Another container on the machine runs the same unit.
  * - The machine is about to reboot for an upgrade, or to be switched off.
  */
-import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import { postStartSuffix, readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import { placements, units } from '../../../src/core/records/keyspace.ts'
 import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
@@ -28,7 +29,7 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
     containerStopped: ({ machine, container, otherContainers }) => {
       gaps.update()
       const owner = readLabels(container.labels)
-      if (owner === undefined) return
+      if (owner === undefined || container.name.endsWith(postStartSuffix)) return
       // The machine is about to reboot or to be switched off.
       if (machine.process?.agent?.isKeepingUnitsStopped === true) return
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)

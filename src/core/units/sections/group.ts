@@ -66,6 +66,8 @@ export function readStartConditions(
   const given = valuesOfKey(options, 'X-Fleet', 'DependsOn')
   const conditions = given.flatMap((option) =>
     (valuesOf(option, name, report) ?? []).flatMap((value) => {
+      // All instances have the same file, so the instance that the others wait for has this line too.
+      if (name.kind === 'instance' && value.replace(/:\w+$/, '') === name.name) return []
       const condition = parseCondition(value, name)
       if (typeof condition !== 'string') return [condition]
       report(option.line, `DependsOn=${value}: ${condition}`)

@@ -5,7 +5,7 @@
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { describeError } from '../../../base/errors.ts'
-import { unitContainerLabel } from '../../../core/reconcile/labels.ts'
+import { postStartSuffix, unitContainerLabel } from '../../../core/reconcile/labels.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -39,7 +39,7 @@ export class EngineWatch {
   #containers: readonly ContainerFacts[] | undefined
   /**
    * The name under which each listed container was first seen. The agent recognises a container by that name,
-   * even after `docker rename`.
+   * even after `docker rename`. The agent's own rename after the post-start hooks counts.
    */
   #firstNames = new Map<string, string>()
   #isFirstRequestDone = false
@@ -149,7 +149,12 @@ export class EngineWatch {
   }
 
   #withFirstNames(listed: readonly ContainerFacts[]): readonly ContainerFacts[] {
-    this.#firstNames = new Map(listed.map(({ id, name }) => [id, this.#firstNames.get(id) ?? name]))
+    this.#firstNames = new Map(
+      listed.map(({ id, name }) => {
+        const first = this.#firstNames.get(id) ?? name
+        return [id, first === name + postStartSuffix ? name : first]
+      }),
+    )
     return listed.map((each) => {
       const name = this.#firstNames.get(each.id) ?? each.name
       return name === each.name ? each : { ...each, name }

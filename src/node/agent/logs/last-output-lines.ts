@@ -50,6 +50,7 @@ export class LastOutputLines {
     const lastResult = history?.lastRun?.result
     if (history === undefined || lastResult?.kind !== 'exited' || !isFailedRun(lastResult, false))
       return message
+    if (lastResult.lastLine !== undefined) return message
     const resultText = describeRunResult(lastResult)
     const line = message.startsWith(resultText)
       ? this.#lastLineOf(unit, history.hash, lastResult.containerId)
@@ -100,7 +101,7 @@ export class LastOutputLines {
  * The last line that is not blank, without characters that would move a terminal's cursor or change its
  * colour.
  */
-function lastLineOf(text: string): string {
+export function lastLineOf(text: string): string {
   const plain = text.replaceAll(/\p{Cc}\[[0-9;]*[A-Za-z]/gu, '')
   const lines = plain.split(/[\r\n]+/).map((line) => line.replaceAll(/\p{Cc}/gu, ' ').trim())
   const last = lines.findLast((line) => line !== '') ?? ''

@@ -2,12 +2,15 @@
 import { readableImageName } from '../../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { hookFailureMessage, hookName } from '../../../base/units/hooks.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
   engineNameOf,
   engineInstanceLabel,
   leftoverName,
   nameWithHash,
+  postStartSuffix,
+  preStartSuffix,
   registryDigestLabel,
   unitContainerLabel,
 } from '../../../core/reconcile/labels.ts'
@@ -20,6 +23,7 @@ import type {
   Work,
 } from '../../../core/reconcile/types.ts'
 import { sleepsBeforeStart } from '../../../core/units/container.ts'
+import { preStartContainerOf } from '../../../core/units/hooks.ts'
 import { redactValues } from '../../../core/units/redaction.ts'
 import { defaultTimeoutMs } from '../../../core/units/sections/service.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
@@ -186,17 +190,18 @@ export class Starts {
         (await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal))
       if (problem !== undefined) return { kind: 'failed', message: problem }
       await this.#pullBeforeStart({ container, ...ready }, context)
-      const image = container.Image
-      const local = await this.#pins.find(spec, image)
-      if (local && (await containers.imageId(local.reference)) !== undefined)
-        return { kind: 'pulled' }
-      if (ready.pullPolicy === 'never') {
-        throw new JangadaError(
-          'JGD_IMAGE_MISSING',
-          `image ${image} is not on this machine, and --pull=never is set`,
-        )
+      for (const { image = container.Image } of [{ image: undefined }, ...ready.preStart]) {
+        const own = specForImage(spec, container, image)
+        const local = await this.#pins.find(own, image)
+        if (local && (await containers.imageId(local.reference)) !== undefined) continue
+        if (ready.pullPolicy === 'never') {
+          throw new JangadaError(
+            'JGD_IMAGE_MISSING',
+            `image ${image} is not on this machine, and --pull=never is set`,
+          )
+        }
+        await this.#fetchMissing(image, { ...context, spec: own })
       }
-      await this.#fetchMissing(image, context)
       return { kind: 'pulled' }
     } catch (error) {
       if (signal.aborted) return { kind: 'cancelled' }
@@ -259,7 +264,10 @@ export class Starts {
         report('preparing', `waits until units that are being stopped here have ended: ${message}`)
         return { kind: 'waiting' }
       }
-      return { kind: 'failed', timedOut: false, isImageFailure: isCausedByImage(error), message }
+      const [isImageFailure, { hooksDone = 0 }] = [isCausedByImage(error), action]
+      const isHook = !isImageFailure && ready?.preStart[hooksDone] !== undefined
+      const text = isHook ? hookFailureMessage(hookName('pre-start', hooksDone), message) : message
+      return { kind: 'failed', timedOut: false, isImageFailure, message: text }
     } finally {
       timeout.end()
       signal.removeEventListener('abort', giveUp)
@@ -276,12 +284,13 @@ export class Starts {
     )
     const runningIds = leftovers.filter(({ isGone }) => !isGone).map(({ id }) => id)
     if (runningIds.length > 0) throw new AlreadyRunning(runningIds)
-    for (const ms of sleepsBeforeStart(spec)) await this.#sleep(ms, attempt)
+    const isFirstStep = action.hooksDone === undefined
+    for (const ms of isFirstStep ? sleepsBeforeStart(spec) : []) await this.#sleep(ms, attempt)
     const ready = await rejectOnAbort(containerForStart(this.#options, spec, action), signal)
     attempt.onReady(ready)
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(spec, ready.container), signal)
-    if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
+    if (isFirstStep && !attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
     const withFiles = this.#options.clusterSocket.addToContainer(
       await this.#addFiles(ready, attempt),
       spec,
@@ -296,11 +305,28 @@ export class Starts {
       signal,
     )
     const complete = { ...ready, container, requested: ready.container }
+    const hook = ready.preStart[action.hooksDone ?? 0]
+    if (hook !== undefined) {
+      const own = specForImage(spec, container, hook.image)
+      const forHook = { ...complete, container: preStartContainerOf(container, hook) }
+      return this.#startOrFetch(forHook, { ...attempt, spec: own })
+    }
     if (spec.waitsForAttach) return this.#startAttached(complete, attempt)
+    return this.#startOrFetch(complete, attempt)
+  }
+
+  async #startOrFetch(complete: CompleteContainer, attempt: Attempt): Promise<void> {
     if (await this.#createAndStart(complete, attempt)) return
-    await this.#fetchMissing(container.Image, attempt)
+    await this.#fetchMissing(complete.container.Image, attempt)
     if (await this.#createAndStart(complete, attempt)) return
-    throw missingAfterPullError(container.Image)
+    throw missingAfterPullError(complete.container.Image)
+  }
+
+  /** Records in the container's name that its post-start hooks have succeeded. */
+  async markStarted({ id, name }: { readonly id: string; readonly name: string }): Promise<void> {
+    const finalName = name.slice(0, -postStartSuffix.length)
+    await this.#freeName(finalName)
+    await this.#options.containers.rename(id, finalName)
   }
 
   /** Called before the environment files are read, because a unit may sleep so that another unit can write them. */
@@ -538,9 +564,7 @@ export class Starts {
       try {
         if (attempt.spec.isUnprivileged)
           await privilegedObjects.requireMayCreate(withImage(ready.requested, image))
-        const name = engineNameOf(action.unit, action.generation)
-        const startsFirst = attempt.spec.update?.startsFirst === true
-        id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)
+        id = await this.#create(nameOf(attempt, ready), spec)
       } catch (error) {
         const mayPull = ready.pullPolicy !== 'never' && isJangadaError(error, 'JGD_IMAGE_MISSING')
         if (mayPull) return false
@@ -570,6 +594,21 @@ export class Starts {
 /** Whether an error from removing a stopped container means that the container is stuck. */
 export const isStuck = (error: unknown): boolean => isJangadaError(error, 'JGD_BAD_REQUEST')
 
+function nameOf({ action, spec }: Attempt, { preStart, postStart }: ReadyContainer): string {
+  const { unit, generation, hash, hooksDone = 0 } = action
+  const plain = engineNameOf(unit, generation)
+  const name = spec.update?.startsFirst === true ? nameWithHash(plain, hash) : plain
+  const hook = preStart[hooksDone]
+  if (hook !== undefined) return name + preStartSuffix(hooksDone, hook.ignoreFailure)
+  return postStart.length > 0 ? name + postStartSuffix : name
+}
+
+/** The digest that a revision has recorded does not apply to a hook with another image. */
+function specForImage(spec: ContainerUnitSpec, { Image }: ContainerSpec, image = Image) {
+  const { pinnedImage: _pinnedImage, ...unpinned } = spec
+  return image === Image ? spec : unpinned
+}
+
 const withImage = (container: ContainerSpec, { reference, pin }: LocalImage): ContainerSpec => ({
   ...container,
   Image: reference,
@@ -583,7 +622,7 @@ const isCausedByImage = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_IMAGE_PULL') || isJangadaError(error, 'JGD_IMAGE_MISSING')
 
 /** Rejects as soon as `signal` aborts. The engine still finishes the request that it is working on. */
-async function rejectOnAbort<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
+export async function rejectOnAbort<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   // `work` may reject after the race has ended. Without this handler, that would be an unhandled rejection.
   work.catch(() => undefined)
   signal.throwIfAborted()
@@ -616,6 +655,13 @@ export function historyAfterStart(
 ): UnitHistory {
   if (outcome.kind === 'already-running') return clearStoppedOnPurpose(history, outcome.ids)
   const isCurrent = desired !== undefined && history.hash === action.hash
+  // A short pre-start hook may never be seen running. The start of the next container must not count as another restart.
+  if (
+    outcome.kind === 'started' &&
+    desired?.fileState.kind === 'ready' &&
+    desired.fileState.rules.hasStartHooks
+  )
+    return { ...history, lastRun: undefined }
   return outcome.kind === 'failed' && isCurrent
     ? recordFailedStart(history, outcome, desired, nowMs)
     : history

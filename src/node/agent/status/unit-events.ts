@@ -8,7 +8,7 @@ import {
   outOfMemoryText,
   isFailedPull,
 } from '../../../core/reconcile/restart.ts'
-import type { UnitHistory } from '../../../core/reconcile/types.ts'
+import type { HookFailure, UnitHistory } from '../../../core/reconcile/types.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'
@@ -109,6 +109,16 @@ export class UnitEvents {
       machine,
     } as const
     return this.#unlessRecent(event, now.monotonicMs)
+  }
+
+  preStopFailed(
+    subject: Pick<UnitStateRecord, 'unit' | 'machine'>,
+    { hook, exitCode }: HookFailure,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    const message = `the ${hook} of ${subject.unit} failed on ${this.#machineName} with exit code ${exitCode}, and the container is stopped anyway. The node's log has the output`
+    const event = { kind: 'unit.hook-failed', severity: 'warning', message, ...subject } as const
+    return this.#unlessRecent(event, nowMs)
   }
 
   /** Forgets all units except `units`. */

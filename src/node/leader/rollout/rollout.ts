@@ -161,6 +161,7 @@ export class RolloutController {
     const replicas = yield* replicasOf(service)
     for (const other of [...this.#readers.secondsOf(name)]) this.#readers.set(name, other, false)
     const replicasOfOther = (other: string): readonly Replica[] => {
+      if (other === name) return replicas
       this.#readers.set(name, other, true)
       return runWithoutYielding(replicasOf(runWithoutYielding(readSituation(this.#model, other))))
     }

@@ -36,6 +36,7 @@ function stateText(row: UnitRow): string {
   if (isRestarting(row)) return 'restarting'
   const words: Readonly<Record<string, string>> = {
     'start-pre': 'starting',
+    'start-post': 'starting',
     start: 'starting',
     dead: 'starting',
   }

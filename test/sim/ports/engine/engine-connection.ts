@@ -19,7 +19,8 @@ export interface ConnectionOptions {
   readonly onStop: (stop: ContainerStop) => void
 }
 
-export function connectEngine({ engine, untilRunning, onStop }: ConnectionOptions): Containers {
+/** Holds responses back while the process is paused. */
+function pausable(untilRunning: ConnectionOptions['untilRunning']) {
   const call = async <T>(response: Promise<T>): Promise<T> => {
     try {
       return await response
@@ -34,6 +35,11 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     }
     await untilRunning()
   }
+  return { call, stream }
+}
+
+export function connectEngine({ engine, untilRunning, onStop }: ConnectionOptions): Containers {
+  const { call, stream } = pausable(untilRunning)
   const reportStop = (id: string): void => {
     const container = engine.running.find((each) => each.id === id)
     if (container === undefined) return
@@ -72,7 +78,14 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     removeImage: (id, names) => call(engine.removeImage(id, names)),
     diskSpace: () => call(engine.diskSpace()),
     attach: () => call(engine.attach()),
-    exec: () => call(engine.exec()),
+    exec: async (id, options, signal) => {
+      const command = await call(engine.exec(id, options, signal))
+      return {
+        ...command,
+        output: stream(command.output),
+        exitCode: () => call(command.exitCode()),
+      }
+    },
     execDetached: () => call(engine.execDetached()),
     logs: (id, options, signal) => stream(engine.logs(id, options, signal)),
     watchLogs: (id, listener, signal) =>

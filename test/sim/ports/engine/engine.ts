@@ -12,6 +12,8 @@ import type {
   ContainerHealth,
   Containers,
   EngineInfo,
+  ExecOptions,
+  ExecOutput,
   ExecProcess,
   FailedProbe,
   LogOptions,
@@ -100,6 +102,8 @@ export class SimulatedEngine implements Containers {
   onAppend: (step: 'start' | 'write', mounts: Directories, id: string) => void = () => undefined
   /** If this function returns a program, the container runs it instead of its usual one. */
   programOf: (spec: ContainerSpec) => readonly ProgramStep[] | undefined = () => undefined
+  /** Called when a command starts in a container. */
+  onExec: (container: ContainerFacts, options: ExecOptions) => void = () => undefined
   readonly #containers = new Map<string, SimulatedContainer>()
   /** Running containers that the engine does not list, because they belong to another storage driver. */
   readonly #hiddenContainers = new Map<string, SimulatedContainer>()
@@ -611,18 +615,47 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => this.imageStore.disk)
   }
 
-  /** Simulated containers have no processes, so no command can run in them. */
-  exec(): Promise<never> {
-    return Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'no command runs in a simulation'))
+  /** The command can only sleep, print and exit. It ignores its input, and advances while its output is read. */
+  async exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess> {
+    const container = await this.#executeChange(10, 60, () => this.#find(id))
+    if (!this.#isRunning(container)) throw new EngineRefusal('JGD_CONFLICT', `${id} is not running`)
+    this.onExec(this.#facts(container), options)
+    const result = { exitCode: 0 }
+    const program = readProgram(options.command) ?? [{ kind: 'exit', code: 126 }]
+    return {
+      output: this.#runCommand(container, program, result, signal),
+      write: async () => undefined,
+      end: () => undefined,
+      resize: async () => undefined,
+      exitCode: () => this.#execute(1, 3, () => result.exitCode),
+    }
+  }
+
+  async *#runCommand(
+    container: SimulatedContainer,
+    program: readonly ProgramStep[],
+    result: { exitCode: number },
+    signal: AbortSignal,
+  ): AsyncGenerator<ExecOutput> {
+    const epoch = this.#epoch
+    const isKilled = (): boolean => !this.#isRunning(container)
+    for (const step of program) {
+      if (step.kind === 'echo') yield { stream: 'stdout', bytes: Buffer.from(`${step.text}\n`) }
+      if (step.kind === 'sleep') await this.#waitUntil(isKilled, step.ms, signal)
+      if (epoch !== this.#epoch) throw engineDownError()
+      if (step.kind === 'exit') result.exitCode = step.code
+      if (isKilled()) result.exitCode = sigkillExitCode
+      if (step.kind === 'exit' || isKilled() || signal.aborted) return
+    }
   }
 
   execDetached(): Promise<never> {
-    return this.exec()
+    return Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'a simulation does not support this'))
   }
 
   /** A client can attach only to start a container. It gets no output, and cannot send input. */
   async attach(): Promise<ExecProcess> {
-    const refuse = () => this.exec()
+    const refuse = () => this.execDetached()
     return {
       output: { [Symbol.asyncIterator]: () => ({ next: refuse }) },
       write: refuse,
