@@ -155,6 +155,23 @@ const tables = {
     ports[].protocol  udp
     ports[].published  "8081"
     ports[].target  81
+    post_start[].command  [date]
+    post_start[].environment  [MODE=fast]
+    post_start[].privileged  true
+    post_start[].user  "1000"
+    post_start[].working_dir  /tmp
+    pre_start[].command  [date]
+    pre_start[].environment  [MODE=fast]
+    pre_start[].image  busybox:latest
+    pre_start[].per_replica  true
+    pre_start[].privileged  true
+    pre_start[].user  "1000"
+    pre_start[].working_dir  /tmp
+    pre_stop[].command  [date]
+    pre_stop[].environment  [MODE=fast]
+    pre_stop[].privileged  true
+    pre_stop[].user  "1000"
+    pre_stop[].working_dir  /tmp
     privileged  true
     profiles  [debug]
     pull_policy  never
@@ -389,6 +406,9 @@ const surroundings: Readonly<Record<string, Readonly<Record<string, string>>>> =
   'networks.*.ipv4_address': { '/networks.*.ipam.config[].subnet': '172.28.0.0/24' },
   'networks.*.ipv6_address': { '/networks.*': `{enable_ipv6: true, ipam: ${subnets}}` },
   ports: { ports: '[{target: 80, published: "8080"}]' },
+  post_start: { post_start: '[{command: "true"}]' },
+  pre_start: { pre_start: '[{command: "true"}]' },
+  pre_stop: { pre_stop: '[{command: "true"}]' },
   provider: { 'provider.type': 'cloud' },
   secrets: { secrets: '[{source: one}]', '/secrets': twoFiles },
   ulimits: { 'ulimits.*': '{soft: 1000, hard: 2000}' },
