@@ -55,6 +55,7 @@ const storeSize = defineBenchmark({
 
 const etcdApi = defineBenchmark({
   sizes: { runs, seconds: { full: 10, smoke: 1 }, keys },
+  paths: { baseline: 'BINARY' },
   async run(options, progress) {
     const { benchEtcdApi } = await import('./etcd-api/etcd-api.ts')
     return benchEtcdApi(options, progress)

@@ -106,6 +106,7 @@ export class Host {
 export class NodeHost extends Host {
   readonly name: string
   readonly address: string
+  binary = binaryFile
   #node: Program | undefined
 
   constructor(t: Scope, namespace: string, etcdDirectory: string, number: number) {
@@ -127,7 +128,7 @@ export class NodeHost extends Host {
   /** Starts the node, and resolves when its socket answers. */
   async up(...options: readonly string[]): Promise<void> {
     const sockets = ['--socket', this.#socketPath, '--docker-socket', '/nonexistent']
-    this.#node = this.start(binaryFile, 'daemon', ...this.machineOptions, ...sockets, ...options)
+    this.#node = this.start(this.binary, 'daemon', ...this.machineOptions, ...sockets, ...options)
     await this.#node.waitFor(/"message":"up"/)
   }
 
@@ -147,7 +148,7 @@ export class NodeHost extends Host {
 
   /** Runs a `jangada` command against this node, and resolves with its output. */
   jangada(command: string): Promise<string> {
-    return this.output(`JANGADA_ENDPOINT=unix://${this.#socketPath} ${binaryFile} ${command}`)
+    return this.output(`JANGADA_ENDPOINT=unix://${this.#socketPath} ${this.binary} ${command}`)
   }
 }
 
@@ -182,7 +183,7 @@ export async function formCluster(
   const [first, ...others] = hosts
   if (first === undefined) throw new Error('a cluster needs a machine')
   await first.output(
-    [binaryFile, 'init --no-check', ...first.machineOptions, '--voters', voters].join(' '),
+    [first.binary, 'init --no-check', ...first.machineOptions, '--voters', voters].join(' '),
   )
   await first.up()
   await Promise.all(

@@ -1,6 +1,7 @@
 /**
  * Compares durable puts and linearizable reads over etcd's gRPC API. The same generator sends load alternately to three
- * Jangada nodes and to three members of Debian's etcd. Each run starts new members, in new network namespaces.
+ * Jangada nodes and to three members of Debian's etcd. Each run starts new members, in new network namespaces. With
+ * `--baseline`, three nodes of that binary take the place of etcd.
  */
 import path from 'node:path'
 import { assertPresent } from '../../../src/base/assert.ts'
@@ -27,6 +28,7 @@ export interface EtcdApiOptions {
   readonly seconds: number
   /** The number of different keys. */
   readonly keys: number
+  readonly baseline: string | undefined
 }
 
 interface Run {
@@ -39,7 +41,9 @@ export async function benchEtcdApi(
   options: EtcdApiOptions,
   progress: (line: string) => void,
 ): Promise<BenchResult> {
-  const { runs } = options
+  const { runs, baseline } = options
+  const [other, startOther] =
+    baseline === undefined ? ['etcd', startMembers] : ['baseline', startBaseline(baseline)]
   const results: Run[] = []
   for (let run = 1; run <= runs; run += 1) {
     for (const mode of modes) {
@@ -53,10 +57,14 @@ export async function benchEtcdApi(
         return report
       }
       const jangada = await measureWith('Jangada', startNodes)
-      results.push({ mode, jangada, etcd: await measureWith('etcd', startMembers) })
+      results.push({ mode, jangada, etcd: await measureWith(other, startOther) })
     }
   }
-  return { data: { runs: results }, lines: tableOf(results), figures: figuresOfRuns(results) }
+  return {
+    data: { runs: results },
+    lines: tableOf(results, other),
+    figures: figuresOfRuns(results, other),
+  }
 }
 
 async function withScope<T>(work: (scope: Scope) => Promise<T>): Promise<T> {
@@ -100,6 +108,13 @@ async function startNodes(hosts: readonly NodeHost[], mode: Mode): Promise<{ tok
   return { token: formatBearer(assertPresent(parseToken(token), 'a new token')) }
 }
 
+const startBaseline =
+  (binary: string): typeof startNodes =>
+  (hosts, mode) => {
+    for (const host of hosts) host.binary = path.resolve(binary)
+    return startNodes(hosts, mode)
+  }
+
 /**
  * The etcd members use peer TLS only in the mode `tls`. Jangada's nodes use peer TLS in both modes.
  */
@@ -123,12 +138,12 @@ async function startMembers(hosts: readonly NodeHost[], mode: Mode): Promise<{ t
 const rateRatio = (runs: readonly Run[], kind: 'put' | 'read'): number =>
   median(runs.map((run) => run.jangada[kind].perSecond / run.etcd[kind].perSecond))
 
-const figuresOfRuns = (results: readonly Run[]): Figure[] =>
+const figuresOfRuns = (results: readonly Run[], other: string): Figure[] =>
   modes.flatMap((mode) =>
     (['put', 'read'] as const).map((kind) => {
       const runs = results.filter((run) => run.mode === mode)
       return singleFigure(
-        `${mode} ${kind}: time, ratio to etcd`,
+        `${mode} ${kind}: time, ratio to ${other}`,
         'x',
         1 / rateRatio(runs, kind),
         1 / goal,
@@ -136,7 +151,7 @@ const figuresOfRuns = (results: readonly Run[]): Figure[] =>
     }),
   )
 
-function tableOf(results: readonly Run[]): readonly string[] {
+function tableOf(results: readonly Run[], other: string): readonly string[] {
   const rows = modes.flatMap((mode) =>
     (['put', 'read'] as const).map((kind) => {
       const runs = results.filter((run) => run.mode === mode)
@@ -161,7 +176,7 @@ function tableOf(results: readonly Run[]): readonly string[] {
     'JANGADA/s',
     'p99 ms',
     'REFUSED',
-    'ETCD/s',
+    `${other.toUpperCase()}/s`,
     'p99 ms',
     'REFUSED',
     'RATIO',
