@@ -167,16 +167,20 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
   t.pass('losing the leader cancels a watch that requires a leader')
   const gateway = (path: string, body: string) =>
     survivor.output(`curl -s -w ' %{http_code}' 127.0.0.1:2379/${path} ${body && `-d '${body}'`}`)
-  const [written, read, renewed, health] = await Promise.all([
+  const [written, read, renewed, health, ready, live] = await Promise.all([
     survivor.sh('etcdctl put q 2 --command-timeout 20s'),
     gateway('v3/kv/range', '{"key":"cQ=="}'),
     gateway('v3/lease/keepalive', '{"ID":1}'),
     gateway('health', ''),
+    gateway('readyz', ''),
+    gateway('livez', ''),
   ])
   t.match(written.stdout, /Error: etcdserver: no leader/)
   for (const response of [read, renewed])
     t.match(response, /"etcdserver: no leader","code":14} 503$/)
   t.equal(health, '{"health":"false"} 503')
+  t.match(ready, /^\[-\]linearizable_read failed.* 503$/ms)
+  t.equal(live, 'ok\n 200')
   t.equal(await survivor.output('etcdctl get q --consistency s --print-value-only'), '1')
   for (const { node } of [leader, follower]) node.signal('SIGCONT')
   await retryUntilSuccess(survivor, 'etcdctl put q 3')

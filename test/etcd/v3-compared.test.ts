@@ -12,6 +12,7 @@ txn() { for part in "$1" "$2" "$3"; do [ -z "$part" ] || printf '%b\n' "$part"; 
 # Prints the first N lines of a command that does not end by itself. Waits for its exit, because "elect" deletes a key then.
 first() { lines=$1; shift; exec 3< <(exec "$@" 2>&1); head -n $lines <&3; { kill $!; wait $!; } 2>/dev/null; true; }
 grant() { etcdctl lease grant "$1" >granted; cat granted; cut -d' ' -f2 granted >lease; }
+long=$(printf %04096d 0)
 post() { curl -sN -w ' [%{http_code}]\n' "127.0.0.1:2379/v3/$1" -d "$2"; }
 stream() { first "$1" curl -sN "127.0.0.1:2379/v3/$2" -d "$3"; }
 `
@@ -41,8 +42,7 @@ const keys = [
   'head -c 1200000 /dev/zero | etcdctl put large',
   'head -c 1600000 /dev/zero | etcdctl put large',
   'etcdctl del large',
-  String.raw`etcdctl put $'\xff' value; etcdctl del $'\xff'`,
-  'etcdctl put $(printf %01025d 0) value; etcdctl del --prefix 00',
+  'etcdctl put $(printf %04097d 0) value; etcdctl del --prefix 00',
   'etcdctl put /jangada/key value; etcdctl del /jangada/key',
 ]
 
@@ -73,6 +73,28 @@ const ranges = [
   'etcdctl del --from-key zzz',
   'etcdctl del --prefix /jangada/',
   'etcdctl del --prefix dir/',
+]
+
+/** U+FFFD and U+1F600 have another order in UTF-16. In base64, `/wAB` is ff 00 01, and `/wA=` is ff 00. */
+const binaryKeys = [
+  String.raw`for key in $'\xff' $'\xff\xff' $'b\xff' $'b\xffz' $'b\x80' bz c bÿ $'b\xef\xbf\xbd' b😀; do etcdctl put "$key" 1; done`,
+  String.raw`etcdctl get $'\xff' -w json`,
+  'etcdctl get --from-key b --keys-only --hex',
+  'etcdctl get b c --keys-only --hex --order=DESCEND',
+  String.raw`etcdctl get --prefix $'b\xff' --keys-only --hex`,
+  String.raw`etcdctl get --prefix $'\xff' --keys-only --hex`,
+  String.raw`etcdctl get $'b\xc3' $'b\xf0\x9f' --keys-only --hex`,
+  String.raw`etcdctl get $'/jangada\xff' $'\xaf' --keys-only --hex`,
+  `post kv/put '{"key":"/wAB","value":"MQ=="}'`,
+  `post kv/txn '{"compare":[{"key":"/wAB","target":"VERSION","version":1}],"success":[{"request_put":{"key":"/wA="}},{"request_range":{"key":"/wA=","range_end":"AA=="}}]}'`,
+  String.raw`grant 600; etcdctl put $'\xfe' 1 --lease $(cat lease); modrev $'\xfe' >start`,
+  'etcdctl lease timetolive $(cat lease) --keys -w json | grep -o \'"keys".*\'',
+  String.raw`etcdctl lease revoke $(cat lease); first 6 etcdctl watch --prefix $'\xfe' --hex --rev $(cat start)`,
+  String.raw`etcdctl del --prefix $'\xff' --prev-kv --hex`,
+  String.raw`etcdctl del $'b\x80' d; etcdctl del bz`,
+  'etcdctl put $long 1; modrev $long >start; etcdctl get --prefix $long | cksum',
+  String.raw`txn "ver(\"$long\") = \"1\"" "del $long" ''`,
+  'first 6 etcdctl watch --prefix $long --rev $(cat start) | cksum',
 ]
 
 const transactions = [
@@ -203,6 +225,8 @@ const normalize = (output: string): string =>
     // The client's own log has times and ids of connections.
     .replace(/^\{"level":.*\n/gm, '')
     .replace(/("(?:\w*revision|cluster_?id|member_?id|raft_?term|lease)" ?: ?"?)[1-9]\d*/gi, '$1N')
+    // The node claims the fixes of a later patch release than Debian has.
+    .replace(/\b3\.4\.(23|31)\b/g, 'VERSION')
     .replace(/\b[0-9a-f]{13,16}\b/g, 'ID')
     .replace(/remaining\(\d+s\)|took = \S+/g, 'TIME')
 
@@ -210,7 +234,7 @@ t.test('etcdctl 3 and the JSON gateway answer as etcd does', (t) =>
   compareWithEtcd(t, {
     heading: 'v3',
     prelude,
-    commands: [keys, ranges, transactions, leases, watches, cluster, gateway].flat(),
+    commands: [keys, ranges, binaryKeys, transactions, leases, watches, cluster, gateway].flat(),
     normalize,
   }),
 )

@@ -7,7 +7,7 @@ import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/e
 import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../src/base/protocols/grpc.ts'
 import { createEtcdApi } from '../../src/node/api/etcd/etcd.ts'
 import { binaryCodec, jsonCodec } from '../../src/node/api/etcd/v3/codecs.ts'
-import { covers, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'
+import { covers, keyOf, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'
 import { methods } from '../../src/node/api/etcd/v3/methods.ts'
 import { localClient } from '../node/api/etcd/listening-node.ts'
 import { makeNode } from '../node/api/fixture.ts'
@@ -28,7 +28,7 @@ const knownKeys = [
 const key = fc
   .oneof(
     { weight: 6, arbitrary: fc.constantFrom(...knownKeys).map(utf8) },
-    fc.constantFrom('\u{10ffff}', 'k'.repeat(1024), `${'k'.repeat(1024)}😀`).map(utf8),
+    fc.constantFrom('\u{10ffff}', 'k'.repeat(4096), `${'k'.repeat(4096)}😀`).map(utf8),
     fc.uint8Array({ maxLength: 4 }),
   )
   .map(toBase64)
@@ -136,32 +136,21 @@ t.test('requests succeed or are refused, and never touch system keys', async (t)
   t.same(itemsOf(systemKeys()), before)
 })
 
-t.test(
-  'a range end selects the same keys as a bytewise comparison, even if it is not UTF-8',
-  async (t) => {
-    // UTF-8 and UTF-16 sort differently only where a character beyond U+FFFF is compared with one from U+E000 to
-    // U+FFFF.
-    const text = fc.string({
-      unit: fc.constantFrom('a', '\x7f', '\x80', '¿', 'ÿ', 'Ā', '\u07ff', '\u0800', '\ud7ff', '😀'),
+t.test('a range selects the same keys as a comparison of bytes', async (t) => {
+  const bytes = fc
+    .array(fc.constantFrom(0, 1, 0x7f, 0x80, 0xc3, 0xef, 0xf0, 0xff), {
       minLength: 1,
       maxLength: 3,
     })
-    const tail = fc.array(
-      fc.constantFrom(1, 0x7f, 0x80, 0xbf, 0xc0, 0xc3, 0xe0, 0xed, 0xf0, 0xff),
-      { maxLength: 2 },
-    )
-    const property = fc.property(text, text, fc.nat(3), tail, (candidate, start, cut, bytes) => {
-      const rangeEnd = concat([utf8(start).subarray(0, -cut || undefined), Uint8Array.from(bytes)])
-      fc.pre(rangeEnd.length > 0)
-      const selection = selectionOf({ key: utf8('\0'), rangeEnd })
-      const isBefore = compareBytes(utf8(candidate), rangeEnd) < 0
-      fc.pre(!selection.rangeEnd?.includes('\ue000'))
-      return covers(selection, candidate) === isBefore
-    })
-    fc.assert(property, { numRuns: scaled(5000) })
-    t.pass()
-  },
-)
+    .map((list) => Uint8Array.from(list))
+  const property = fc.property(bytes, bytes, bytes, (candidate, from, rangeEnd) => {
+    const isBeforeEnd = rangeEnd.join() === '0' || compareBytes(candidate, rangeEnd) < 0
+    const isWithin = compareBytes(candidate, from) >= 0 && isBeforeEnd
+    return covers(selectionOf({ key: from, rangeEnd }), keyOf(candidate)) === isWithin
+  })
+  fc.assert(property, { numRuns: scaled(5000) })
+  t.pass()
+})
 
 t.test('gRPC frames may be split anywhere, and invalid bytes are refused', async (t) => {
   const messages = fc.array(fc.uint8Array({ maxLength: 300 }))

@@ -22,7 +22,8 @@ const key = fc.oneof(
     '/',
     '~',
   ),
-  fc.constantFrom('\ud800', '\udfff', '\u{10ffff}', '\uffff', 'k'.repeat(1024), 'k'.repeat(1025)),
+  fc.constantFrom('\ud800', '\udfff', '\u{10ffff}', '\uffff', 'k'.repeat(4096), 'k'.repeat(4097)),
+  fc.constantFrom('\\xff', '/jangada\\xff', '\\x2fjangada/x', '/jangada/\\x00'),
   fc.string({ unit: anyCodePoint, maxLength: 6 }),
 )
 const value = fc.oneof(fc.constantFrom('', 'x', '/wD+', '='), fc.string({ unit: anyCodePoint }))

@@ -12,15 +12,15 @@
  * A node exists only while all its parents exist. Deleting one key therefore removes a directory of any size. The keys
  * of its contents are deleted later, and always before a new node is created at the same path.
  */
-import { maxKeyLength } from '../store/types.ts'
+import { fromLatin1, fromUtf8, toLatin1, utf8 } from '../../base/encoding/bytes.ts'
 import { etcdV2Nodes, etcdV2Prefix } from './keyspace.ts'
 import { prefixEnd } from './record.ts'
 
 /** The names from the root down to a node. The root is `[]`. A name is not empty, and has no slash. */
 export type Path = readonly string[]
 
-/** The maximum length of `pathText`, in UTF-16 units. */
-export const pathLengthMax = maxKeyLength - 64
+/** The maximum size of `pathText`. A transaction names each of a node's parents, so it is far below the limit of a key. */
+export const pathBytesMax = 960
 /** The depth is limited because each request reads all of a node's parents and guards them in one transaction. */
 export const pathDepthMax = 64
 
@@ -31,6 +31,9 @@ export const parentOf = (path: Path): Path => path.slice(0, -1)
 export const isWithin = (path: Path, ancestor: Path): boolean =>
   ancestor.every((name, depth) => path[depth] === name)
 
+const encode = (text: string): string => toLatin1(utf8(text))
+/** The slash in front keeps the decoder from dropping a byte order mark. */
+const decodePath = (bytes: string): Path => parsePath(fromUtf8(fromLatin1(`/${bytes}`)))
 const rangeOf = (prefix: string) => ({ key: prefix, rangeEnd: prefixEnd(prefix) })
 const sweepPrefix = `${etcdV2Prefix}sweep/`
 
@@ -38,17 +41,18 @@ export const treeRange = rangeOf(etcdV2Prefix)
 export const deletionKey = `${etcdV2Prefix}deletion`
 
 export const creationKey = (directory: Path): string =>
-  etcdV2Nodes.prefix + directory.map((name) => `${name}/`).join('')
+  etcdV2Nodes.prefix + encode(directory.map((name) => `${name}/`).join(''))
 /** The root has no key. */
-export const nodeKey = (path: Path): string => `${creationKey(parentOf(path))}/${path.at(-1)}`
+export const nodeKey = (path: Path): string =>
+  `${creationKey(parentOf(path))}/${encode(path.at(-1) ?? '')}`
 export const childrenRange = (directory: Path) => rangeOf(`${creationKey(directory)}/`)
 /** Includes the creation keys of the directory and of its descendants. */
 export const descendantsRange = (directory: Path) => rangeOf(creationKey(directory))
 
 export const isNodeKey = (key: string): boolean =>
   key.startsWith(etcdV2Nodes.prefix) && !key.endsWith('/')
-export const pathOfNodeKey = (key: string): Path => parsePath(key.slice(etcdV2Nodes.prefix.length))
+export const pathOfNodeKey = (key: string): Path => decodePath(key.slice(etcdV2Nodes.prefix.length))
 
 export const sweepRange = rangeOf(sweepPrefix)
-export const sweepKey = (directory: Path): string => sweepPrefix + directory.join('/')
-export const pathOfSweepKey = (key: string): Path => parsePath(key.slice(sweepPrefix.length))
+export const sweepKey = (directory: Path): string => sweepPrefix + encode(directory.join('/'))
+export const pathOfSweepKey = (key: string): Path => decodePath(key.slice(sweepPrefix.length))

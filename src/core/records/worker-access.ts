@@ -57,6 +57,8 @@ const operationsMax = 8
 const recordBytesMax = 65_536
 /** Lower than for other records, because a worker has one record of its own, but can write thousands of events. */
 const eventBytesMax = 8192
+/** Long keys count several times in a deletion, so they would make the deletion of old events fail. */
+const keyLengthMax = 1024
 /**
  * The leader encodes a record again whenever it changes it, for example to mark the machine as lost, and the encoder is
  * recursive. `withKnownRecordFields` is not enough, because it does not look into labels.
@@ -205,7 +207,7 @@ function mayPut(
   compare: readonly Compare[],
   records: CurrentRecords,
 ): boolean {
-  if (value.length > recordBytesMax) return false
+  if (key.length > keyLengthMax || value.length > recordBytesMax) return false
   const current = records.get(key)
   const read = <T>(kind: RecordKind<T, readonly string[]>): Changed<T> | undefined => {
     const after = kind.read({ ...unwrittenFields, key, value })

@@ -44,7 +44,7 @@ export function faultOfTransaction(transaction: Transaction): string | undefined
   )
 }
 
-/** Counts two bytes per UTF-16 code unit of a key. The UTF-8 encoding is at most 50 % larger than that. */
+/** Counts each byte of a key twice, because the log needs two bytes for one beyond ASCII. */
 function bytesOfTransaction({ compare, then, otherwise }: Transaction): number {
   let bytes = 0
   for (const comparison of compare) {
@@ -128,19 +128,19 @@ function faultOfValue({ length }: Uint8Array): string | undefined {
 
 function faultOfKey(key: string): string | undefined {
   if (key.length === 0 || key.length > bounds.maxKeyLength) {
-    return `a key has 1 to ${bounds.maxKeyLength} characters`
+    return `a key has 1 to ${bounds.maxKeyLength} bytes`
   }
   return key.isWellFormed() ? undefined : 'a key must be well-formed Unicode'
 }
 
 /**
- * The end of a range is not a key, and may be one character longer: to make a key the last one in a range, the caller
+ * The end of a range is not a key, and may be one byte longer: to make a key the last one in a range, the caller
  * sets the end to that key plus NUL.
  */
 function faultOfRangeEnd(end: string | undefined): string | undefined {
   if (end === undefined) return undefined
   if (end.length > bounds.maxKeyLength + 1)
-    return `the end of a range has at most ${bounds.maxKeyLength + 1} characters`
+    return `the end of a range has at most ${bounds.maxKeyLength + 1} bytes`
   return end.isWellFormed() ? undefined : `the end of a range must be well-formed Unicode`
 }
 

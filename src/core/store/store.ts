@@ -288,7 +288,7 @@ export class Store {
         if (fault !== undefined) return fault
       } else {
         if (operation.rangeEnd !== undefined && deletions.isTooMany) return 'tooManyKeys'
-        deleted += deletions.keysOf(operation).length
+        for (const key of deletions.keysOf(operation)) deleted += bounds.deletionWeight(key)
         if (deleted > bounds.maxKeysDeletedTogether) return 'tooManyKeys'
       }
     }

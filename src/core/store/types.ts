@@ -1,13 +1,18 @@
 /**
  * The types of the replicated key-value store: its commands (the log contains no others) and their results.
  *
- * One global revision grows by one with each transaction that changes anything. Keys are
- * well-formed strings of at most `maxKeyLength` UTF-16 units, ordered by code unit. A range is
- * `[key, rangeEnd)`, or the one key when `rangeEnd` is absent.
+ * One global revision grows by one with each transaction that changes anything. A range is `[key, rangeEnd)`, or the one
+ * key when `rangeEnd` is absent.
+ *
+ * Keys are bytes, kept as strings with one character for each byte (`toLatin1`). So `<` gives etcd's order, and an ASCII
+ * name is its own key. The store itself takes any well-formed string, which lets a range end beyond the byte 0xff.
  */
 import type { Index, Revision, Term } from '../../base/ids.ts'
 
-export const maxKeyLength = 1024
+/** As long as a path in Linux. Both ends of a range still fit into one request of a watch. */
+export const maxKeyLength = 4096
+/** The end of a range that has no upper bound. */
+export const afterAllKeys = '\u0100'
 export const maxValueBytes = 1_048_576
 export const maxOperationsPerTransaction = 512
 export const maxTransactionBytes = 1_572_864
@@ -16,8 +21,8 @@ export const maxLeaseIdLength = 64
 export const maxLeaseTtlMs = 10 * 366 * 86_400_000
 /**
  * The maximum bytes of keys, values and `rowOverheadBytes` in the results of one request. Further keys are left out,
- * and the result has `more` set. Each UTF-16 unit of a key counts as one byte. A unit may need three bytes in UTF-8,
- * but even then the results fit into one frame of the protocol between machines.
+ * and the result has `more` set. A byte of a key may need two in the protocol between machines, but even then the
+ * results fit into one frame.
  */
 export const maxRangeBytes = 4 * 1_048_576
 /**
@@ -44,6 +49,8 @@ export const maxLeasesListed = 1000
  * because it would block the event loop.
  */
 export const maxKeysDeletedTogether = 5_000
+/** A key counts once for each KiB, so that the events of one revision fit into a frame of the protocol between machines. */
+export const deletionWeight = (key: string): number => Math.ceil(key.length / 1024)
 
 export interface KeyValue {
   readonly key: string

@@ -9,7 +9,7 @@ import { replicaNames, serviceOf } from '../../base/units/services.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import { prefixEnd, type RecordKind } from '../../core/records/record.ts'
 import { restoredKinds } from '../../core/records/restored-kinds.ts'
-import { type KeyValue, maxKeyLength, maxValueBytes } from '../../core/store/types.ts'
+import { afterAllKeys, type KeyValue, maxValueBytes } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -29,7 +29,7 @@ export type SavedRecords = Map<string, Saved>
 const kinds = [...restoredKinds.both, ...restoredKinds.backup]
 const userRanges = [
   { key: '\0', rangeEnd: keyspace.systemPrefix },
-  { key: prefixEnd(keyspace.systemPrefix), rangeEnd: '\uffff'.repeat(maxKeyLength + 1) },
+  { key: prefixEnd(keyspace.systemPrefix), rangeEnd: afterAllKeys },
 ]
 
 export const recordsOf = <T>(

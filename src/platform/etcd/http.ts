@@ -1,4 +1,4 @@
-/** Serves HTTP/1.1 on etcd's ports: the v2 API, the JSON gateway, `/version` and `/health`. */
+/** Serves HTTP/1.1 on etcd's ports: the v2 API, the JSON gateway, `/version` and the health checks. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { GrowingBytes } from '../../base/encoding/bytes.ts'

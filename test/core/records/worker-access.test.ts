@@ -239,6 +239,9 @@ t.test('a worker reports its events and volumes', (t) => {
     mayWrite(worker, transaction([keyspace.events.put(padded, 'k')]), localStore.store),
     'it cannot fill the store with large events',
   )
+  const key = keyspace.events.prefix.padEnd(1025, 'k')
+  const withLongKey = { ...keyspace.events.put(own, 'k'), key }
+  t.notOk(mayWrite(worker, transaction([withLongKey]), localStore.store), 'or with long keys')
   const forged = eventRecord(1, {
     kind: 'x',
     severity: 'info',

@@ -1,6 +1,7 @@
 /** Restores in a simulated cluster: into a new cluster, and over existing data. */
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { maxKeyLength } from '../../../src/core/store/types.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { openReceiver } from '../../../src/node/alerts/receivers.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
@@ -47,7 +48,8 @@ for (const at of [1, 3]) {
     const receiver = { kind: 'webhook', url: 'https://pager.test/key' }
     await request(old, 'PUT', '/v1/receivers/pager', receiver)
     await request(old, 'PATCH', '/v1/settings', { settings: { status: 'off', 'host-units': 'on' } })
-    await write(old, putKey('colour', 'blue'))
+    const userKeys = ['\0\x80', 'colour', '\xff'.repeat(maxKeyLength)]
+    for (const key of userKeys) await write(old, putKey(key, 'blue'))
     const newToken = (role: string) => request<{ id: string }>(old, 'POST', '/v1/tokens', { role })
     const oldTokens = [await newToken('read'), await newToken('machine')]
     await f.addTarget(old)
@@ -81,7 +83,8 @@ for (const at of [1, 3]) {
     const { enrol, store } = cluster.leader!.machine.process!.core!
     const [pager] = await listRecords(store, keyspace.receivers, 'local')
     t.same(await volumes.settled(cluster, openReceiver(enrol, pager!.value)), receiver)
-    t.equal(fromUtf8((await store.range({ key: 'colour' }, 'local')).items[0]!.value), 'blue')
+    for (const key of userKeys)
+      t.equal(fromUtf8((await store.range({ key }, 'local')).items[0]!.value), 'blue')
     t.match(settingsOf(cluster), { status: 'off', hostUnits: true, clusterId: enrol.clusterId })
     const tokens = (await listRecords(store, keyspace.tokens, 'local')).map(({ value }) => value)
     const ofOld = tokens.filter(({ id }) => oldTokens.some((each) => each.id === id))

@@ -3,7 +3,6 @@
  * (`v2/`). docs/etcd.md describes them.
  */
 import { isJangadaError } from '../../../base/errors.ts'
-import { clusterSettings } from '../../../core/records/keyspace.ts'
 import { recordingRevisions } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError, isRefusal } from '../errors.ts'
@@ -15,6 +14,7 @@ import {
   jsonResponse,
   textResponse,
 } from './exchange.ts'
+import { checkHealth, probe } from './health.ts'
 import { etcdVersion } from './members.ts'
 import { createV2 } from './v2/v2.ts'
 import { createV3 } from './v3/v3.ts'
@@ -36,17 +36,10 @@ export function createEtcdApi(nodeContext: ApiContext): EtcdApi {
       if (/^\/v3(alpha|beta)?\//.test(path)) return v3.http(request)
       if (path === '/version') return jsonResponse(200, etcdVersion)
       if (path === '/health') return checkHealth(context)
-      return textResponse(404, '404 page not found')
+      return (await probe(context, request)) ?? textResponse(404, '404 page not found')
     },
   }
 }
-
-/** As in etcd, a node is healthy if a linearizable read succeeds. */
-const checkHealth = ({ store }: ApiContext): Promise<HttpResponse> =>
-  store.range({ key: clusterSettings.key('cluster'), keysOnly: true }, 'linearizable').then(
-    () => jsonResponse(200, { health: 'true' }),
-    () => jsonResponse(503, { health: 'false' }),
-  )
 
 /** Adds permission checks and audit logging to the v2 API. */
 function guardedV2(context: ApiContext, access: EtcdAccess): EtcdApi['http'] {

@@ -6,9 +6,10 @@ import type { EtcdClient, EtcdContext } from './exchange.ts'
 
 /**
  * The release of etcd whose behaviour the APIs follow. Clients parse the version, so it has no suffix that identifies
- * Jangada.
+ * Jangada. Clients also infer known bugs from it: kube-apiserver relies on the progress reports of watches only since
+ * 3.4.31, in which a report follows all earlier events, and also comes for a watch without events.
  */
-export const etcdVersion = { etcdserver: '3.4.23', etcdcluster: '3.4.0' } as const
+export const etcdVersion = { etcdserver: '3.4.31', etcdcluster: '3.4.0' } as const
 
 export interface EtcdMember {
   readonly id: bigint

@@ -1,6 +1,6 @@
 /**
  * The keys of the store, for users and their programs: `/v1/kv`. The key is a query parameter, because keys may hold
- * any character, slashes included. Keys under `/jangada/` belong to the system: this API never writes them,
+ * any byte, slashes included. Keys under `/jangada/` belong to the system: this API never writes them,
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
@@ -48,6 +48,7 @@ import {
   valueTooLargeError,
   excludeSystemKeys,
 } from './shapes.ts'
+import { keyOfText } from './key-text.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { string } from '../fields.ts'
@@ -56,7 +57,7 @@ import { content, withDescription } from '../responses.ts'
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
 
-/** A list is streamed if its values add up to at least this many bytes. Each chunk has about this size too. */
+/** A list is streamed if its keys and values add up to at least this many bytes. Each chunk has about this size too. */
 const streamedBytesMin = 65_536
 const jsonType = 'application/json; charset=utf-8'
 
@@ -233,7 +234,7 @@ async function read(
   const row = (item: KeyValue) => (keysOnly ? itemWithoutValue(item) : itemOf(item, encoding))
   if (selection.rangeEnd !== undefined) {
     const { items, more } = result
-    const bytes = items.reduce((sum, { value }) => sum + value.length, 0)
+    const bytes = items.reduce((sum, { key, value }) => sum + key.length + value.length, 0)
     if (bytes >= streamedBytesMin) {
       return reply.type(jsonType).stream(listInPieces(common, result, row), bytes)
     }
@@ -263,7 +264,7 @@ function rangeFrom(
   selection: Selection,
   { limit, revision: at, after, keysOnly }: ReadRequest['query'],
 ): RangeRequest {
-  const key = after === undefined ? selection.key : pageStart(selection, after)
+  const key = after === undefined ? selection.key : pageStart(selection, keyOfText(after))
   const range: RangeRequest = {
     ...selection,
     key,
@@ -339,9 +340,10 @@ async function readAll(upload: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
 
 async function compareAndSwap(
   context: ApiContext,
-  { key, value, encoding, lease, ...condition }: Type.Static<typeof casSchema>,
+  { key: keyText, value, encoding, lease, ...condition }: Type.Static<typeof casSchema>,
   responseEncoding: KvEncoding | undefined,
 ): Promise<KvCasResponse> {
+  const key = keyOfText(keyText)
   const swap =
     value === null
       ? ({ kind: 'delete', key } as const)

@@ -10,7 +10,9 @@ export const kvEncodingSchema = Type.Enum(['utf8', 'base64'], {
 export type KvEncoding = Shape<typeof kvEncodingSchema>
 
 const kvItemSchema = namedSchema('KvItem', 'A key with its value.', {
-  key: string(),
+  key: string(
+    'A key that is not plain text has escapes such as `\\xff`, which requests accept too.',
+  ),
   value: Type.Optional(string('Absent when the request asked for keys only.')),
   encoding: Type.Optional(kvEncodingSchema),
   createRevision: integer('The revision that created the key.'),

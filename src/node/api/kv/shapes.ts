@@ -4,12 +4,13 @@ import { JangadaError } from '../../../base/errors.ts'
 import { systemPrefix } from '../../../core/records/keyspace.ts'
 import { prefixEnd } from '../../../core/records/record.ts'
 import {
+  afterAllKeys,
   type KeyValue,
-  maxKeyLength,
   maxValueBytes,
   type OperationResult,
 } from '../../../core/store/types.ts'
 import { badRequest } from '../errors.ts'
+import { keyOfText, textOfKey } from './key-text.ts'
 import type { KvEncoding, KvItem, KvTxnResult } from './response-schemas.ts'
 
 /** The range `[key, rangeEnd)`, or a single key when there is no `rangeEnd`. */
@@ -18,7 +19,7 @@ export interface Selection {
   readonly rangeEnd?: string
 }
 
-/** The fields by which a caller selects keys. */
+/** The fields by which a caller selects keys, in the notation of `key-text.ts`. */
 export interface RequestedSelection {
   readonly key?: string | undefined
   readonly prefix?: string | undefined
@@ -27,9 +28,6 @@ export interface RequestedSelection {
 }
 
 const smallestKey = '\0'
-/** A range end for the prefix. It is longer than any valid key, so it sorts after every key with this prefix. */
-export const endAfterPrefix = (prefix: string): string =>
-  prefix + '\uffff'.repeat(Math.max(1, maxKeyLength + 1 - prefix.length))
 const systemEnd = prefixEnd(systemPrefix)
 
 /**
@@ -44,17 +42,10 @@ export function selectionOf({ key, prefix, from, end }: RequestedSelection): Sel
       'give key, or prefix, or from and end',
     )
   }
-  if (key !== undefined) return { key }
-  if (prefix !== undefined) {
-    const start = prefix === '' ? smallestKey : prefix
-    // `prefixEnd` increments the last character. The result must not be half of a surrogate pair.
-    const canIncrement = prefix !== '' && prefix.charCodeAt(prefix.length - 1) < 0xd7ff
-    return { key: start, rangeEnd: canIncrement ? prefixEnd(prefix) : endAfterPrefix(prefix) }
-  }
-  return {
-    key: from === undefined || from === '' ? smallestKey : from,
-    rangeEnd: end === undefined || end === '' ? endAfterPrefix('') : end,
-  }
+  if (key !== undefined) return { key: keyOfText(key) }
+  const start = keyOfText(prefix ?? from ?? '')
+  if (prefix) return { key: start, rangeEnd: prefixEnd(start) }
+  return { key: start || smallestKey, rangeEnd: end ? keyOfText(end) : afterAllKeys }
 }
 
 /** Whether the whole selection is under `/jangada/`. */
@@ -81,7 +72,9 @@ export const isSystemKey = (key: string): boolean => key.startsWith(systemPrefix
 export function rejectSystemKeys(selection: Selection): void {
   if (!overlapsSystemRange(selection)) return
   const isSingleKey = selection.rangeEnd === undefined
-  const what = isSingleKey ? `${selection.key} is under` : 'the range includes keys under'
+  const what = isSingleKey
+    ? `${textOfKey(selection.key)} is under`
+    : 'the range includes keys under'
   throw new JangadaError('JGD_KEY_RESERVED', `${what} ${systemPrefix}, which belong to Jangada`, {
     hint: isSingleKey
       ? 'use a key of any other name'
@@ -109,7 +102,7 @@ export function itemOf(item: KeyValue, requestedEncoding: KvEncoding | undefined
 
 /** The item without its value. */
 export const itemWithoutValue = (item: KeyValue): KvItem => ({
-  key: item.key,
+  key: textOfKey(item.key),
   createRevision: item.createRevision,
   modRevision: item.modRevision,
   version: item.version,

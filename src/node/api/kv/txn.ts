@@ -7,6 +7,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { type KvTxnResponse, kvTxnResponseSchema } from './response-schemas.ts'
+import { keyOfText } from './key-text.ts'
 import { commit, encodingSchema, keysPerPageMax, revisionSchema } from './kv.ts'
 import { isInSystemRange, rejectSystemKeys, resultOf, selectionOf, valueOf } from './shapes.ts'
 
@@ -94,15 +95,16 @@ async function transact(
 }
 
 function compareOf(requested: Type.Static<typeof compareSchema>): Compare {
-  const { key, target, is = '=', to, encoding } = requested
+  const { key: keyText, target, is = '=', to, encoding } = requested
+  const key = keyOfText(keyText)
   if (target !== 'value') {
     if (typeof to === 'number') return { target, key, is, to }
-    throw badRequest(`${target} of ${key} can only be compared with a number`)
+    throw badRequest(`${target} of ${keyText} can only be compared with a number`)
   }
   if (is !== '=' && is !== '!=') throw badRequest('values can only be compared with "=" or "!="')
   if (to === null) return { target: 'version', key, is, to: 0 }
   if (typeof to === 'string') return { target, key, is, to: valueOf(to, encoding) }
-  throw badRequest(`the value of ${key} can only be compared with a text or null`)
+  throw badRequest(`the value of ${keyText} can only be compared with a text or null`)
 }
 
 /** The fields that each kind of operation accepts. */

@@ -7,6 +7,7 @@ import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { Revision } from '../../../base/ids.ts'
 import type { StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
+import { textOfKey } from './key-text.ts'
 import type { KvEncoding, KvEvent } from './response-schemas.ts'
 import { itemOf } from './shapes.ts'
 
@@ -14,7 +15,7 @@ import { itemOf } from './shapes.ts'
  * The most bytes to send to watchers in one turn of the event loop. Encoding and encrypting this much takes about 6 ms.
  */
 const bytesPerTurnMax = 1_048_576
-/** The overhead of an event, on top of its value. */
+/** The overhead of an event, on top of its key and value. */
 const eventOverheadBytes = 256
 /** The size limit of the cache of encoded changes. */
 const cacheBytesMax = 4_194_304
@@ -40,7 +41,7 @@ export class WatchOutput {
     events: readonly StoreEvent[],
     encoding: KvEncoding | undefined,
   ): Uint8Array {
-    if (valueBytes(events) < cacheThresholdBytes) return encodeChange(revision, events, encoding)
+    if (bytesOf(events) < cacheThresholdBytes) return encodeChange(revision, events, encoding)
     const cacheKey = [revision, encoding, ...events.map(keyOfEvent)].join('\0')
     const cached = this.#cache.get(cacheKey)
     if (cached !== undefined) return cached
@@ -54,7 +55,7 @@ export class WatchOutput {
    * order.
    */
   waitForTurn(events: readonly StoreEvent[]): Promise<void> {
-    const bytes = valueBytes(events) + eventOverheadBytes * events.length
+    const bytes = bytesOf(events) + eventOverheadBytes * events.length
     const turn = this.#queue.then(async () => {
       if (this.#bytesThisTurn > 0 && this.#bytesThisTurn + bytes > bytesPerTurnMax) {
         await sleep(this.#clock, 0)
@@ -80,8 +81,10 @@ export class WatchOutput {
 export const keyOfEvent = (event: StoreEvent): string =>
   event.kind === 'put' ? event.item.key : event.key
 
-const valueBytes = (events: readonly StoreEvent[]): number =>
-  events.reduce((sum, event) => sum + (event.kind === 'put' ? event.item.value.length : 0), 0)
+const bytesOfEvent = (event: StoreEvent): number =>
+  event.kind === 'put' ? event.item.key.length + event.item.value.length : event.key.length
+const bytesOf = (events: readonly StoreEvent[]): number =>
+  events.reduce((sum, event) => sum + bytesOfEvent(event), 0)
 
 function encodeChange(
   revision: Revision,
@@ -91,7 +94,7 @@ function encodeChange(
   const rows = events.map((event): KvEvent =>
     event.kind === 'put'
       ? { kind: 'put', item: itemOf(event.item, encoding) }
-      : { kind: 'delete', key: event.key },
+      : { kind: 'delete', key: textOfKey(event.key) },
   )
   return utf8(eventText('change', revision, { revision, events: rows }))
 }

@@ -1749,6 +1749,7 @@ export interface KvGetResponse {
 
 /** A key with its value. */
 export interface KvItem {
+  /** A key that is not plain text has escapes such as `\xff`, which requests accept too. */
   key: string
   /** Absent when the request asked for keys only. */
   value?: string

@@ -5,7 +5,9 @@ import { fromBase64, fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { grpcFrame } from '../../../../src/base/protocols/grpc.ts'
 import { revision } from '../../../../src/base/ids.ts'
+import { maxKeyLength } from '../../../../src/core/store/types.ts'
 import { createEtcdApi } from '../../../../src/node/api/etcd/etcd.ts'
+import { maxFrameBytes } from '../../../../src/node/wire/frames.ts'
 import type { LocalStore } from '../../../support/local-store.ts'
 import { makeNode } from '../fixture.ts'
 import { base64, listeningNode, localClient, post, rawCall } from './listening-node.ts'
@@ -109,6 +111,40 @@ t.test('deleting all keys takes several revisions, and keeps the system keys', a
   const previous = await node.connect().delete().all().getPrevious()
   t.equal(new Set(previous.map(({ key }) => key.toString())).size, 6001)
   t.equal(node.store.store.size.liveKeys, systemKeys)
+})
+
+t.test('long binary keys are deleted in batches whose events fit into a frame', async (t) => {
+  const node = await listeningNode(t)
+  const { store } = node.store
+  const [count, value] = [2100, utf8('')]
+  for (let at = 0; at < count; at += 1)
+    node.store.put({ kind: 'put', key: keyOf(at).padEnd(maxKeyLength, '\xff'), value })
+  t.ok(2 * count * maxKeyLength > maxFrameBytes, 'one revision would not do')
+  const before = store.revision
+  t.match(await post(node.etcd, 'kv/deleterange', allKeys), { deleted: String(count) })
+  t.equal(store.revision - before, 3)
+})
+
+t.test('the version and the probes are those of a recent etcd 3.4', async (t) => {
+  const { etcd } = await listeningNode(t)
+  t.match(await post(etcd, 'maintenance/status', {}), { version: '3.4.31' })
+  // etcd 3.5.16 gives these responses, but lists the checks in a random order.
+  const responses = {
+    '/livez': '200 ok\n',
+    '/readyz': '200 ok\n',
+    '/livez?verbose': '200 [+]serializable_read ok\nok\n',
+    '/readyz?verbose&exclude=data_corruption':
+      '200 [+]serializable_read ok\n[+]linearizable_read ok\nok\n',
+    '/readyz/linearizable_read?verbose': '200 [+]linearizable_read ok\nok\n',
+    '/livez/linearizable_read': '404 404 page not found\n',
+  }
+  for (const [url, expected] of Object.entries(responses)) {
+    const [path = '', query = ''] = url.split('?')
+    const request = { method: 'GET', path, query, contentType: '', body: utf8('') }
+    const { signal } = new AbortController()
+    const { status, body } = await etcd.http({ ...request, client: localClient, signal })
+    t.equal(`${status} ${body as string}`, expected, url)
+  }
 })
 
 t.test('an oversized response is refused, and can be read in pages', async (t) => {

@@ -84,7 +84,7 @@ t.test('the comparison finds differences', async (t) => {
 
 t.test('the documented bounds are the real ones', async (t) => {
   const documented: readonly [number, RegExp][] = [
-    [bounds.maxKeyLength, /1 to (\d+) UTF-16 code units/],
+    [bounds.maxKeyLength, /A key has 1 to (\d+) bytes/],
     [bounds.maxValueBytes, /A value is at most (\d+) bytes/],
     [bodyBytesMax, /A JSON body has at most (\d+) bytes/],
     [bounds.maxOperationsPerTransaction, /At most (\d+) operations/],

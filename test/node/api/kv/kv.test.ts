@@ -100,6 +100,26 @@ t.test('lists are ordered, read all pages at one revision, and omit system keys'
   t.equal(keysOf(await ask('GET', '/v1/kv?prefix=')).length, all.length + 1)
 })
 
+t.test('binary keys are listed in byte order, and reached by the text that is shown', async (t) => {
+  const node = await makeNode()
+  const { ask } = node
+  const keys = ['b\\x00', 'bz', 'b\\x80', 'bé', 'b\ufffd', 'b😀', 'b\\xff', 'b\\xff\\xff']
+  for (const key of [...keys.toReversed(), 'c']) await put(node, key, key)
+  const list = async (query: Record<string, string>): Promise<string[]> => {
+    const { value } = await ask('GET', `/v1/kv?${new URLSearchParams(query).toString()}`)
+    return value.items.map(({ key }: { key: string }) => key)
+  }
+  t.same(await list({ prefix: 'b' }), keys)
+  t.same(await list({ prefix: 'b\\xff' }), keys.slice(6))
+  t.same(await list({ from: 'bé', end: 'b\\xff' }), keys.slice(3, 6))
+  t.same(await list({ prefix: 'b', after: 'b\\x80' }), keys.slice(3))
+  const swap = { key: 'b\\x80', expected: 'b\\x80', value: null }
+  t.ok((await ask('POST', '/v1/kv/cas', swap)).value.succeeded)
+  const compare = [{ key: 'bé', target: 'value', to: 'bé' }]
+  const then = [{ op: 'delete', key: 'b\\xff' }]
+  t.match((await ask('POST', '/v1/kv/txn', { compare, then })).value.results, [{ deleted: 1 }])
+})
+
 t.test('system keys cannot be written through this API, and only admins read them', async (t) => {
   const node = await makeNode()
   const { ask, store } = node
@@ -227,13 +247,13 @@ t.test('an invalid request is refused with the reason, and changes nothing', asy
   const node = await makeNode()
   const { ask } = node
   const before = node.store.store.revision
-  const long = 'k'.repeat(1025)
+  const long = 'k'.repeat(4097)
   const invalidRequests: readonly [method: string, path: string, body: unknown, message: RegExp][] =
     [
       ['GET', '/v1/kv', undefined, /select keys in exactly one way/],
       ['GET', '/v1/kv?key=a&prefix=b', undefined, /select keys in exactly one way/],
-      ['GET', '/v1/kv?key=', undefined, /a key has 1 to 1024 characters/],
-      ['GET', `/v1/kv?key=${long}`, undefined, /a key has 1 to 1024 characters/],
+      ['GET', '/v1/kv?key=', undefined, /a key has 1 to 4096 bytes/],
+      ['GET', `/v1/kv?key=${long}`, undefined, /a key has 1 to 4096 bytes/],
       ['GET', '/v1/kv?key=a&after=b', undefined, /after needs a list/],
       ['GET', '/v1/kv?prefix=a&limit=0', undefined, /limit must be a whole number/],
       ['GET', '/v1/kv?key=a&revision=x', undefined, /revision must be a whole number/],

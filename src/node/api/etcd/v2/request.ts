@@ -2,12 +2,12 @@
  * Parses a request below `/v2/keys`. The fields are checked in etcd's order, so a request with several mistakes
  * gets the error that etcd would return.
  */
-import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
+import { fromUtf8, utf8Length } from '../../../../base/encoding/bytes.ts'
 import {
   parsePath,
   type Path,
+  pathBytesMax,
   pathDepthMax,
-  pathLengthMax,
   pathText,
 } from '../../../../core/records/etcd-v2-keys.ts'
 import { maxLeaseTtlMs } from '../../../../core/store/types.ts'
@@ -115,8 +115,8 @@ function readPath(encoded: string): Path {
     if (name === '..') path.pop()
     else if (name !== '.') path.push(name)
   }
-  if (path.length > pathDepthMax || pathText(path).length > pathLengthMax) {
-    const limits = `${pathDepthMax} levels and ${pathLengthMax} characters`
+  if (path.length > pathDepthMax || utf8Length(pathText(path)) > pathBytesMax) {
+    const limits = `${pathDepthMax} levels and ${pathBytesMax} bytes`
     throw new V2Error('invalidField', `a key has at most ${limits}`)
   }
   return path

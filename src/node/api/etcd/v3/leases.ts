@@ -1,5 +1,5 @@
 /** The service `Lease`. An etcd lease is an ordinary lease of the store, with a decimal number as its id. */
-import { toHex, utf8 } from '../../../../base/encoding/bytes.ts'
+import { fromLatin1, toHex } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type LeaseListing, maxLeaseTtlMs } from '../../../../core/store/types.ts'
 import { sleep } from '../../../../ports/clock.ts'
@@ -67,7 +67,7 @@ export async function leaseTimeToLive(
   if (lease === undefined) return { header, ID, TTL: -1n }
   if (lease.more) throw invalidError('the lease has too many keys to list; ask without its keys')
   const grantedTTL = toSeconds(lease.ttlMs)
-  return { header, ID, TTL: toSeconds(lease.leftMs), grantedTTL, keys: lease.keys.map(utf8) }
+  return { header, ID, TTL: toSeconds(lease.leftMs), grantedTTL, keys: lease.keys.map(fromLatin1) }
 }
 
 export async function leaseLeases(

@@ -1,7 +1,7 @@
 /** The methods of the v3 API: their names in gRPC and in the gateway, their messages, permissions and handlers. */
-import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
+import { toLatin1 } from '../../../../base/encoding/bytes.ts'
 import type { GrpcError } from '../../../../base/protocols/grpc.ts'
-import { maxKeyLength } from '../../../../core/store/types.ts'
+import { textOfKey } from '../../kv/key-text.ts'
 import type { ApiScope } from '../../../../core/trust/token-check.ts'
 import type { Call, StreamCall } from './call.ts'
 import { alarm, authenticate, memberList, status } from './cluster.ts'
@@ -186,6 +186,9 @@ export const methods: readonly Method[] = [
   }),
 ]
 
+/** The audit log has only the start of a longer key. */
+const auditedBytesMax = 1024
+
 /** The URL of a request in the audit log. */
 export function auditUrl(
   { paths: [path] }: Method,
@@ -193,7 +196,8 @@ export function auditUrl(
 ): string {
   if (write === undefined) return `/v3/${path}`
   const fields = Object.entries(write).map(([name, value]) => {
-    const text = typeof value === 'bigint' ? value : fromUtf8(value.subarray(0, maxKeyLength))
+    const text =
+      typeof value === 'bigint' ? value : textOfKey(toLatin1(value.subarray(0, auditedBytesMax)))
     return `${name}=${encodeURIComponent(String(text))}`
   })
   return fields.length === 0 ? `/v3/${path}` : `/v3/${path}?${fields.join('&')}`

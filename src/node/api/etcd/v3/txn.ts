@@ -7,6 +7,7 @@ import type { Revision } from '../../../../base/ids.ts'
 import { faultOfTransaction } from '../../../../core/store/check.ts'
 import {
   type Compare,
+  deletionWeight,
   type KeyValue,
   maxKeysDeletedTogether,
   type Operation,
@@ -124,12 +125,13 @@ export async function deleteRange(
 async function splitForDeletion({ node }: Call, selection: Selection): Promise<Selection[]> {
   const batches: Selection[] = []
   let { key: start } = selection
-  let count = 0
+  let weight = 0
   const add = ({ key }: KeyValue): void => {
-    count += 1
-    if (count % keysPerDeletion !== 0) return
+    weight += deletionWeight(key)
+    if (weight < keysPerDeletion) return
     batches.push({ key: start, rangeEnd: key })
     start = key
+    weight = 0
   }
   const options = { revision: undefined, consistency: 'linearizable' } as const
   await scan(node, userRanges(selection), options, { needsValues: false, add })

@@ -2,7 +2,7 @@
  * The service `Watch`. One stream carries many watches. Each watch waits until the client has read the previous
  * response, and then continues from the store's history. So a slow client costs no memory here.
  */
-import { utf8 } from '../../../../base/encoding/bytes.ts'
+import { fromLatin1 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../../../core/store/types.ts'
@@ -67,7 +67,7 @@ export class WatchStream {
   async #create(request: CreateRequest): Promise<void> {
     const { node, client, signal } = this.#call
     // In a watch, an empty key is valid and means the smallest key.
-    const key = request.key.length === 0 ? utf8('\0') : request.key
+    const key = request.key.length === 0 ? fromLatin1('\0') : request.key
     const selection = selectionOf({ ...request, key })
     const now = await node.waitForOwnWrites()
     const created = { header: node.header(client, now), created: true }
@@ -287,4 +287,4 @@ class Watch {
 const toEvent = (event: StoreEvent): Event =>
   event.kind === 'put'
     ? { kv: toKeyValue(event.item) }
-    : { type: deleteType, kv: { key: utf8(event.key), modRevision: BigInt(event.revision) } }
+    : { type: deleteType, kv: { key: fromLatin1(event.key), modRevision: BigInt(event.revision) } }
