@@ -279,7 +279,7 @@ export class RunningNode {
     this.#core = core
     this.#closeStreams = () => streams.close()
     await core.start()
-    this.#startAgent(core, engine, key.keyHash, disk, metricsRegistry)
+    this.#startAgent(core, engine, volumes, key.keyHash, disk, metricsRegistry)
     this.#maintainContainerFirewall(core)
     const context = this.#apiContext(core, nodeCalls, audit, nodeMetrics, engine)
     const assets = await openAssets(disk)
@@ -587,6 +587,7 @@ export class RunningNode {
   #startAgent(
     core: ClusterCore,
     { agentBlobs, peerImages, builds: _builds, ...engine }: EngineAccess,
+    volumes: VolumeAgent,
     keyHash: string,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
@@ -601,6 +602,7 @@ export class RunningNode {
       names: this.#names,
       blobs: agentBlobs,
       copyImage: (...args) => peerImages.copy(...args),
+      reinstallVolume: (name) => volumes.reinstall(name),
       disk,
       fencer: new FencerClient(
         path.join(path.dirname(this.#config.socketPath), 'fencer.sock'),

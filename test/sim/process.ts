@@ -519,6 +519,7 @@ export class SimulatedProcess {
       networks: this.#options.networks,
       volumes: this.#options.volumes,
       volumeStore: this.#options.volumeStore,
+      reinstallVolume: (name) => this.volumes.reinstall(name),
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       floatingDevice: this.#options.floatingDevice,

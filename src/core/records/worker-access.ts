@@ -54,7 +54,7 @@ const readableByAll = [
 
 /** The limit for one transaction of a worker. A machine registration needs fewer operations. */
 const operationsMax = 8
-const recordBytesMax = 65_536
+export const recordBytesMax = 65_536
 /** Lower than for other records, because a worker has one record of its own, but can write thousands of events. */
 const eventBytesMax = 8192
 /** Long keys count several times in a deletion, so they would make the deletion of old events fail. */

@@ -180,6 +180,14 @@ export const coversResourceName = (limits: TokenLimits, volume: string): boolean
       (allowsUnit(limits, volume) || allowsUnit(limits, `${volume}.service`))
     : volume.startsWith(`${limits.project}_`)
 
+/** The volumes of the project `shop_eu` also begin with `shop_`, but so do the units that have created them. */
+export const coversVolume = (
+  limits: TokenLimits,
+  volume: { name: string; unit: string },
+): boolean =>
+  coversResourceName(limits, volume.name) &&
+  !(limits.project !== undefined && volume.unit.startsWith(`${limits.project}_`))
+
 const ownNamesHint = ({ units, project }: TokenLimits): string =>
   project !== undefined
     ? `use only what belongs to the project ${project}: remove "name" and "external"`

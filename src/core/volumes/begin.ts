@@ -7,7 +7,8 @@ import type { Bundle, VolumeUser } from './bundles.ts'
 import { lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
-  | { readonly kind: 'pool' | 'export' }
+  | { readonly kind: 'pool' }
+  | { readonly kind: 'export'; readonly exported?: readonly string[] }
   | { readonly kind: 'move'; readonly to?: string | undefined }
   | { readonly kind: 'import'; readonly imported: readonly string[]; readonly isOwnerOff?: boolean }
   | {
@@ -31,6 +32,8 @@ export interface Situation extends Machines {
   readonly records: readonly VolumeRecord[]
   /** The sets that have volumes of the bundle. */
   readonly sets: readonly VolumeSet[]
+  /** Another machine, with volumes that must join these before a unit can run. */
+  readonly elsewhere?: string | undefined
 }
 
 export type NewOperation = Omit<VolumeOperation, 'v' | 'id' | 'phase' | 'startedMs' | 'sinceMs'>
@@ -56,15 +59,22 @@ export const imagesOf = ({ users }: Bundle): string[] =>
     .slice(0, 16)
 
 /**
- * An import leaves out the other volumes of its bundle if they are on a machine that the cluster does not know, as after
- * the restore of a backup that lacks them. Their units go on waiting for them.
+ * Outside the pool, an export or import that stays on its machine needs only the volumes that it names.
+ *
+ * Any import leaves out the other volumes of its bundle if they are on a machine that the cluster does not know, as
+ * after the restore of a backup that lacks them. Their units go on waiting for them.
  */
 export function situationFor(request: OperationRequest, situation: Situation): Situation {
-  if (request.kind !== 'import') return situation
-  const records = situation.records.filter(
-    ({ name, machine }) => request.imported.includes(name) || situation.machine(machine),
-  )
-  return { ...situation, records }
+  if (request.kind !== 'import' && request.kind !== 'export') return situation
+  const { records, sets, bundle, machine } = situation
+  const named =
+    request.kind === 'import' ? request.imported : (request.exported ?? [request.volume])
+  const own = records.filter(({ name }) => named.includes(name))
+  const isPlain = sets.length === 0 && bundle.policy === undefined
+  if (isPlain && own.length > 0 && !changesMachine(request, situation))
+    return { ...situation, records: own }
+  const known = records.filter((each) => own.includes(each) || machine(each.machine))
+  return { ...situation, records: known }
 }
 
 /** Whether `newOperation` reads its `candidates`, which are expensive to find. */
@@ -141,7 +151,7 @@ function chooseTarget(
   situation: Situation,
   candidates: readonly Candidate[],
 ): string {
-  const { bundle, records } = situation
+  const { bundle, records, sets } = situation
   const [owner, whole] = [records[0]?.machine, wholeSetOf(situation)]
   const refuse = (reason: string): JangadaError =>
     new JangadaError('JGD_VOLUME_TIED', `volume ${request.volume} cannot move: ${reason}`)
@@ -150,10 +160,20 @@ function chooseTarget(
   const copies = whole === undefined ? [] : readyCopies(whole, situation)
   const holders = copies.flatMap((copy) => candidates.filter((c) => c.machine === copy.machine))
   const named = 'to' in request ? request.to : undefined
-  const options = (request.kind === 'failover' ? holders : [...holders, ...candidates]).filter(
+  const joining = candidates.filter(({ machine }) => machine === situation.elsewhere)
+  const ranked = request.kind === 'failover' ? holders : [...joining, ...holders, ...candidates]
+  const options = ranked.filter(
     ({ machine }) => machine !== owner && machine === (named ?? machine),
   )
   if (request.kind === 'failover' && options.length === 0) {
+    const added = records.find(
+      ({ name }) => sets[0] && !sets.some((set) => set.volumes.includes(name)),
+    )
+    if (added !== undefined)
+      throw failoverRefused(
+        `the copies were made before volume ${added.name} was added`,
+        `to continue with an empty one, run "jangada volume forget ${added.name}"`,
+      )
     const where = named === undefined ? 'a ready machine' : nameOf(situation, named)
     throw failoverRefused(`volume ${request.volume} has no complete copy on ${where}`)
   }

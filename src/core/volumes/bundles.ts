@@ -38,7 +38,8 @@ export function* bundlesYielding(
   sets: readonly Pick<VolumeSet, 'volumes'>[],
 ): Generator<undefined, ReadonlyMap<string, Bundle>> {
   const parts = new Partition()
-  const usersByName = new Map(users.map((user) => [user.name, user]))
+  const usersByName = new Map<string, VolumeUser>()
+  yield* forEachYielding(users, (user) => usersByName.set(user.name, user))
   for (const { volumes } of sets) parts.join(volumes)
   yield* forEachYielding(users, (user) => {
     if (user.isTransient) return
@@ -50,21 +51,20 @@ export function* bundlesYielding(
     for (const root of new Set(keysOf(user).map((key) => parts.rootOf(key))))
       if (usersByRoot.get(root)?.push(user) === undefined) usersByRoot.set(root, [user])
   })
-  const named = new Set([...users, ...sets].flatMap(({ volumes }) => volumes))
+  const namesByRoot = new Map<string, Set<string>>()
+  yield* forEachYielding([...users, ...sets], ({ volumes }) => {
+    for (const name of volumes) {
+      const root = parts.rootOf(name)
+      namesByRoot.set(root, (namesByRoot.get(root) ?? new Set<string>()).add(name))
+    }
+  })
   const bundles = new Map<string, Bundle>()
-  yield* forEachYielding(
-    Map.groupBy(named, (name) => parts.rootOf(name)),
-    ([root, all]) => {
-      const own = usersByRoot.get(root) ?? []
-      const bundle = {
-        volumes: all.filter((name) => !isHostPathsVolume(name)).toSorted(),
-        users: own,
-        policy: strictestPolicy(own.flatMap(({ policy }) => policy ?? [])),
-        tie: tieOf(own, usersByName),
-      }
-      for (const name of bundle.volumes) bundles.set(name, bundle)
-    },
-  )
+  yield* forEachYielding(namesByRoot, ([root, all]) => {
+    const own = usersByRoot.get(root) ?? []
+    const volumes = [...all].filter((name) => !isHostPathsVolume(name)).toSorted()
+    const bundle = { volumes, users: own, policy: policyOfUsers(own), tie: tieOf(own, usersByName) }
+    for (const name of volumes) bundles.set(name, bundle)
+  })
   return bundles
 }
 
@@ -81,6 +81,17 @@ export const stoppingUnitsOf = ({ users }: Bundle): string[] =>
   users.flatMap((user) =>
     user.volumes[0] && !user.isTransient && !user.isScheduled ? user.name : [],
   )
+
+/** The part of a bundle that is on one machine, if a new unit has joined volumes of several machines. */
+export function partOf({ users: all, tie }: Bundle, volumes: readonly string[]): Bundle {
+  const users = all.filter(
+    (user) => user.volumes.length === 0 || user.volumes.some((name) => volumes.includes(name)),
+  )
+  return { volumes, users, policy: policyOfUsers(users), tie }
+}
+
+const policyOfUsers = (users: readonly VolumeUser[]): VolumePolicy | undefined =>
+  strictestPolicy(users.flatMap(({ policy }) => policy ?? []))
 
 /** No volume has a space in its name. */
 const keysOf = ({ volumes, rules: { group }, isTransient }: VolumeUser): readonly string[] =>

@@ -85,10 +85,10 @@ function cleanupOfTree(tree: Tree, input: CleanupInput): Cleanup[] {
   if (isLive || holdsVolumes(phase) || phase === 'ready' || busy.has(id)) return []
   if (!tree.wasInstalled || !tree.isPooled) return [{ kind: 'deleteTree', id }]
   // A volume that was forgotten and then used again here still lives in its old tree.
-  const isReplaced =
+  const outside = volumes.filter((name) => !sets.some((set) => set.volumes.includes(name)))
+  const isUnused =
     operations.some((each) => isCommitted(each) && each.replaces.includes(id)) ||
-    volumes.every((name) => sets.some((set) => set.volumes.includes(name)))
-  const isUnused = isReplaced || foreign(volumes, input).length === volumes.length
+    foreign(outside, input).length === outside.length
   return isUnused ? [{ kind: 'setTreeAside', id }] : []
 }
 

@@ -32,7 +32,7 @@ export interface OperationFacts {
   readonly hasTransientUser: boolean
   /** No unit that uses the volumes is placed on `from`, and none can still run there. */
   readonly areUnitsStopped: boolean
-  /** At least one unit uses the volumes, and all that should run are ready. A set that replaces another one has a copy. */
+  /** At least one unit uses the volumes, and all that should run have been ready for a while. A set that replaces another one has a copy. */
   readonly areUnitsReady: boolean
   readonly nowMs: number
 }
@@ -48,6 +48,9 @@ const lostMsMax = 5000
 export const provenAfterMs = 30_000
 /** An operation waits at most this long for its units to run, or for a client to read its export. */
 const waitMsMax = 24 * 3_600_000
+/** An export ends after this long if no download has begun, because its client may have been killed. */
+export const unreadMsMax = 300_000
+const drainEnded = 'the drain has ended'
 /** The record of an operation stays for this long after its end. Clients and machines read the outcome meanwhile. */
 export const endedKeptMs = 600_000
 
@@ -68,7 +71,7 @@ export const losesData = ({ kind }: VolumeOperation): boolean =>
 
 /** Undefined while the operation waits. */
 export function nextStep(operation: VolumeOperation, facts: OperationFacts): Step | undefined {
-  const { phase, kind, isCancelled } = operation
+  const { phase, kind, isCancelled, isRead, backupTask } = operation
   const error = holdsVolumes(phase) ? failureOf(operation, facts) : undefined
   if (error !== undefined) return { phase: 'failed', error }
   const isDone = facts.report?.isDone === true
@@ -92,10 +95,15 @@ export function nextStep(operation: VolumeOperation, facts: OperationFacts): Ste
       if (!facts.areUnitsReady || ageMs < provenAfterMs) return undefined
       return { phase: 'done', deletesOldData: true }
     case 'ready':
-      return isCancelled === true || ageMs > waitMsMax ? { phase: 'done' } : undefined
+      return isCancelled || ageMs > (isRead || backupTask ? waitMsMax : unreadMsMax)
+        ? { phase: 'done' }
+        : undefined
     case 'done':
     case 'failed':
-      return ageMs > endedKeptMs ? { phase: 'deleted' } : undefined
+      // The next drain must not take a move that it has not begun for a failure.
+      return ageMs > endedKeptMs || operation.error?.message === drainEnded
+        ? { phase: 'deleted' }
+        : undefined
     default:
       return assertNever(phase)
   }
@@ -110,6 +118,9 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
   if (operation.isCancelled === true) return interrupted('it was cancelled')
   if (facts.report?.error !== undefined) return facts.report.error
   const { from, to, nowMs } = facts
+  const isUndrained = from?.status === 'ready' && (!from.drain || from.drain.volumes === 'none')
+  if (kind === 'move' && operation.isAutomatic && isUndrained && phase !== 'installing')
+    return interrupted(drainEnded)
   if (kind === 'failover' && from?.status === 'ready' && !facts.isDataMissing)
     return interrupted(`${from.name} is back`)
   const readsSource = kind !== 'failover' && imported.length < volumes.length

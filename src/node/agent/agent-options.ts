@@ -58,6 +58,8 @@ export interface AgentOptions extends Pick<
   readonly networks: Networks
   readonly volumes: Volumes
   readonly volumeStore: VolumeStore
+  /** See `VolumeAgent.reinstall`. */
+  readonly reinstallVolume?: (volume: string) => Promise<void>
   readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
   readonly floatingDevice: FloatingDevice

@@ -91,7 +91,7 @@ function writeVolumes(
   return forEachBundle(
     work,
     names.filter((name) => isChosen(settings, name)),
-    (volume) => ({ kind: 'export', volume }),
+    (volume, exported) => ({ kind: 'export', volume, exported }),
     async ({ id }, chosen, bundle) => {
       const ready = await awaitOperation(work, id, signal)
       const { stoppedMs, resumedMs = 0 } = ready

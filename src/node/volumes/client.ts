@@ -65,10 +65,17 @@ export async function awaitOperation(
 
 /** Cancels an operation unless it has changed its volumes already, or releases an export that was read. */
 export const cancelOperation = (store: StoreContext['store'], id: string) =>
+  markOperation(store, id, 'isCancelled')
+
+export const markOperation = (
+  store: StoreContext['store'],
+  id: string,
+  mark: 'isCancelled' | 'isRead',
+) =>
   commitAndAwaitApplied(store, async () => {
     const stored = await readRecord(store, volumeOperations, id)
     const isOpen = stored && (holdsVolumes(stored.value.phase) || stored.value.phase === 'ready')
-    const then = isOpen ? [volumeOperations.put({ ...stored.value, isCancelled: true }, id)] : []
+    const then = isOpen ? [volumeOperations.put({ ...stored.value, [mark]: true }, id)] : []
     return { value: undefined, compare: [unchanged(volumeOperations.key(id), stored)], then }
   })
 

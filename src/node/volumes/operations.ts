@@ -29,6 +29,7 @@ import {
 import {
   type Bundle,
   bundlesYielding,
+  partOf,
   unusedBundle,
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
@@ -122,11 +123,17 @@ export class VolumeModel {
     return volumes.flatMap((name) => this.#byName.get(name) ?? [])
   }
 
+  /** Leaves out the volumes of the bundle that are on other machines, so that each part can move and fail over. */
   situationOf(volume: string): Situation {
-    const bundle = this.#bundles.get(volume) ?? unusedBundle(volume)
+    const whole = this.#bundles.get(volume) ?? unusedBundle(volume)
+    const all = this.recordsOf(whole.volumes).map(({ value }) => value)
+    const home = this.#byName.get(volume)?.[0]?.value.machine
+    const elsewhere = home && all.find(({ machine }) => machine !== home)?.machine
+    const here = all.flatMap(({ name, machine }) => (machine === home ? name : []))
+    const bundle = elsewhere ? partOf(whole, here) : whole
     const sets = new Set(bundle.volumes.flatMap((name) => this.#setByVolume.get(name) ?? []))
     const records = this.recordsOf(bundle.volumes).map(({ value }) => value)
-    return { ...this.machines, bundle, records, sets: [...sets] }
+    return { ...this.machines, bundle, records, sets: [...sets], elsewhere }
   }
 
   /** A volume that an operation copies from or to the machine, or that its drain will move. A failed move is left out. */

@@ -32,6 +32,7 @@ const roundsMax = 5
 /** An import fails if its client sends nothing for this long. */
 const uploadIdleMs = 120_000
 const poolProblemMs = 60_000
+const removalMsMax = 30_000
 
 const checkSnapshotId = checker(snapshotId)
 const checkDescription = checker(
@@ -115,8 +116,7 @@ export class VolumeReceiver {
     const { kind, from, to, volumes, imported } = operation
     const set = this.#setOf(operation)
     if (kind === 'export' && set !== undefined) return
-    if (from !== to)
-      for (const name of volumes) requireUnused(name, await data.describe(name, false), 'any')
+    if (from !== to) for (const name of volumes) await this.#awaitUnused(name, progress)
     const hasCopy = set !== undefined && (await snapshotsOf(data, set.id)).length > 0
     if (kind === 'failover' && hasCopy) return
     if (kind === 'failover')
@@ -132,6 +132,16 @@ export class VolumeReceiver {
       await fetchImage(image, progress.signal)
     if (imported.length > 0) await this.#awaitUploads(operation, progress)
     if (set !== undefined) await this.#catchUp(set, progress)
+  }
+
+  /** A machine that has just returned may still have to stop and remove the old containers. */
+  async #awaitUnused(name: string, { signal }: Progress): Promise<void> {
+    const { data, clock } = this.#context
+    for (const endMs = clock.monotonicMs() + removalMsMax; ; await sleep(clock, 500, signal)) {
+      const found = await data.describe(name, false)
+      if (!found?.containers.length || signal.aborted || clock.monotonicMs() > endMs)
+        return requireUnused(name, found, 'any')
+    }
   }
 
   async #catchUp(set: VolumeSet, progress: Progress): Promise<void> {

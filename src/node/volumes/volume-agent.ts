@@ -4,7 +4,7 @@
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
-import { toHex } from '../../base/encoding/bytes.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
@@ -20,6 +20,7 @@ import {
   volumesTogetherMax,
   type WorkPhase,
 } from '../../core/records/schemas/volume.ts'
+import { recordBytesMax } from '../../core/records/worker-access.ts'
 import { type Cleanup, cleanupOf, plainAsideOf } from '../../core/volumes/cleanup.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
@@ -116,6 +117,20 @@ export class VolumeAgent {
     if (work?.phase !== 'preparing' || work.isDone || !operation?.imported.includes(volume))
       throw new JangadaError('JGD_CONFLICT', `no import waits for volume ${volume} on this machine`)
     await this.#track(work, () => this.#receiver.upload(operation, volume, archive, work))
+  }
+
+  /** Gives the engine its entry for a volume in the pool back, as after a prune. Never rejects. */
+  reinstall(volume: string): Promise<void> {
+    const { plans, machineId, data } = this.#context
+    const install = async (): Promise<void> => {
+      const set = plans.sets.values.find(({ volumes }) => volumes.includes(volume))
+      const isArriving = [...this.#work.keys()].some((id) =>
+        plans.operations.get(id)?.value.volumes.includes(volume),
+      )
+      if (set?.owner === machineId && !isArriving)
+        await data.install(set.tree, plainAsideOf(set.id))
+    }
+    return this.#attempt('reinstall', () => this.#engine.run('', install))
   }
 
   #update(): void {
@@ -248,7 +263,7 @@ export class VolumeAgent {
       return undefined
     })
     if (stored !== undefined) this.#hasData = hasData(stored)
-    const report = this.#reportOf(stored ?? { trees: [], snapshots: [], aside: [] })
+    const report = shortened(this.#reportOf(stored ?? { trees: [], snapshots: [], aside: [] }))
     if (sameJson(report, this.#reported)) return
     this.#reported = undefined
     await decideAndCommit(store, async () => {
@@ -374,6 +389,27 @@ const emptyReport = (machine: string): VolumeStoreReport => ({
   steps: [],
   aside: [],
 })
+
+/** A worker may write only a small record. The errors of copies repeat each other, and omitted steps get their turn later. */
+export function shortened(report: VolumeStoreReport): VolumeStoreReport {
+  let short = report
+  for (
+    let max = reportItemsMax;
+    max >= 1 && utf8(JSON.stringify(short)).length > recordBytesMax;
+    max /= 2
+  ) {
+    const copies = report.copies.map(({ error, ...copy }, at) =>
+      error && at < max ? { ...copy, error } : copy,
+    )
+    short = {
+      ...report,
+      copies,
+      steps: report.steps.slice(0, max),
+      aside: report.aside.slice(0, max),
+    }
+  }
+  return short
+}
 
 /** An error without a code of its own gets `code`. */
 export function problemOf(

@@ -10,7 +10,7 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import {
   coversMachine,
   allowsUnit,
-  coversResourceName,
+  coversVolume,
   findLimitProblem,
   type LimitProblem,
   noAccessProblem,
@@ -307,7 +307,7 @@ export function visibleTo({ limits }: Permissions, all: ClusterRecords): Visible
     crashes: new Map([...all.crashes].filter(([, crash]) => hasVisibleUnit(crash))),
     leaving: all.leaving.filter(hasVisibleUnit),
     states: new Map([...all.states].filter(([, state]) => hasVisibleUnit(state))),
-    volumes: all.volumes.filter(({ name }) => coversResourceName(limits, name)),
+    volumes: all.volumes.filter((volume) => coversVolume(limits, volume)),
   }
   return { visible, all, isVisible, redactOthers, visibleEvents }
 }

@@ -78,7 +78,7 @@ t.test('a failover takes the newest copy on a ready machine', async (t) => {
   const records = [record(), record({ name: 'log' })]
   t.throws(
     () => begin(failover, { ...ownerLost, records }),
-    /no complete copy/,
+    /before volume log was added/,
     'a volume is not in the set',
   )
 })

@@ -6,6 +6,7 @@ import {
   nextStep,
   type OperationFacts,
   provenAfterMs,
+  unreadMsMax,
 } from '../../../src/core/volumes/next-step.ts'
 import { a, b, lost, machine, nowMs, operation, operationId, setId } from './fixture.ts'
 
@@ -88,4 +89,12 @@ t.test('only a move that has stopped running units is repeated late', async (t) 
   t.notOk(waits({}))
   t.ok(waits({ stoppedMs: nowMs }))
   for (const kind of ['pool', 'failover'] as const) t.notOk(waits({ kind, stoppedMs: nowMs }))
+})
+
+t.test('an export that nobody reads ends early', async (t) => {
+  const phaseOf = (changes: Partial<VolumeOperation>) =>
+    step({ kind: 'export', phase: 'ready', ...changes }, { nowMs: nowMs + unreadMsMax + 1 })?.phase
+  t.equal(phaseOf({}), 'done')
+  t.equal(phaseOf({ isRead: true }), undefined)
+  t.equal(phaseOf({ backupTask: 'task' }), undefined)
 })

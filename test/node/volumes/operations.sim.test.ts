@@ -3,6 +3,7 @@ import t from 'tap'
 import { serviceStatuses } from '../../../src/core/records/keyspace.ts'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { provenAfterMs } from '../../../src/core/volumes/next-step.ts'
 import { cancelOperation } from '../../../src/node/volumes/client.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
@@ -131,6 +132,48 @@ t.test(
     t.not((await untilWritten(cluster, 'files')).name, from.name)
   },
 )
+
+t.test('the end of a drain cancels its move, and the next drain begins anew', async (t) => {
+  const cluster = await startVolumeCluster()
+  const from = await startWriter(cluster)
+  const drain = (volumes?: 'all') =>
+    settled(cluster, setDrain(storeContextOf(cluster), from.id, volumes && { sinceMs: 0, volumes }))
+  for (const { engine } of cluster.machines) engine.volumeTools.stepMsMax = 1000
+  await drain('all')
+  const moving = await until(cluster, 'it moves', () => cluster.records.volumeOperations.values[0])
+  await untilPhase(cluster, moving, 'copying')
+  await drain()
+  t.equal((await untilWritten(cluster)).name, from.name)
+  await drain('all')
+  await until(cluster, 'data has moved', () => ownerOf(cluster) !== from)
+})
+
+t.test('the old data of a move stays while the service keeps crashing', async (t) => {
+  const cluster = await startVolumeCluster()
+  const from = await startWriter(cluster)
+  for (const { engine } of cluster.machines)
+    engine.programOf = () => [
+      { kind: 'sleep', ms: 5000 },
+      { kind: 'exit', code: 1 },
+    ]
+  await untilPhase(cluster, await begin(cluster, move), 'starting')
+  await cluster.runFor(2 * provenAfterMs)
+  t.equal(from.engine.volumes.readAside('data').length, 1)
+})
+
+t.test('an export or import of a plain volume needs no other volume of its unit', async (t) => {
+  const cluster = await startVolumeCluster()
+  const { volumes } = (await startWriter(cluster, '', ['cache', 'data'])).engine
+  const exporting = await begin(cluster, { kind: 'export', volume: 'data' })
+  await untilPhase(cluster, exporting, 'ready')
+  t.same([...volumes.trees.get(exporting.id)!.directories.keys()], ['data'])
+  const importing = await begin(cluster, { kind: 'import', volume: 'data', imported: ['data'] })
+  await upload(cluster, importing, archiveOf(['imported']))
+  await untilPhase(cluster, importing)
+  await untilWritten(cluster)
+  t.equal(volumes.read('data')?.[0], 'imported')
+  t.same(volumes.readAside('cache'), [])
+})
 
 t.test('a group moves and fails over with its sidecar and its ended init container', async (t) => {
   const cluster = await startVolumeCluster()

@@ -17,7 +17,7 @@ import { type FaultKind, faults } from '../faults/kinds.ts'
 import { FaultTools } from '../faults/tools.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { MemberRiskLimit } from '../member-risk-limit.ts'
-import { startUnit } from './unit-helpers.ts'
+import { startUnit, unitFile } from './unit-helpers.ts'
 import {
   begin,
   isolate,
@@ -154,7 +154,12 @@ function actAsOperator({ cluster, random }: FaultTools, policy: string): void {
     () =>
       random.chance(0.8)
         ? deploy('files.service', writerFile(rules, ['files']))
-        : deploy('db.service', writerFile(policy, ['data', 'log', 'added'])),
+        : random.chance(0.7)
+          ? deploy(
+              'db.service',
+              writerFile(policy, ['data', 'log', random.pick(['added', 'other'])]),
+            )
+          : deploy('dump.service', unitFile('Fencing=stop', { flags: '-v data:/a -v files:/b' })),
   ]
   random.pick(actions)().catch(ignoreRefusal(cluster))
 }

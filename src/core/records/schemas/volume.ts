@@ -9,7 +9,7 @@ export const volumesTogetherMax = 48
 export const volumeSetsMax = 1024
 /** The number of operations that have not ended. */
 export const volumeOperationsMax = 256
-/** The length of each list in a machine's report. The report of a worker must stay below 64 KiB. */
+/** How much data that was set aside a machine's report lists. */
 export const reportItemsMax = 128
 export const volumeImagesMax = 16
 
@@ -69,7 +69,7 @@ export type WorkPhase = (typeof workPhases)[number]
 
 /**
  * `/jangada/volume-operations/ID`: the machine `to` builds a new tree for the volumes. `core/volumes/next-step.ts` has
- * the phases. The API and the leader create operations; only the leader changes them, except for `isCancelled`.
+ * the phases. The API and the leader create operations; only the leader changes them, except for `isCancelled` and `isRead`.
  */
 export const volumeOperationSchema = Type.Object({
   v: version,
@@ -104,6 +104,8 @@ export const volumeOperationSchema = Type.Object({
   earlierFailures: Type.Optional(count),
   /** A client has cancelled the operation, or has finished reading an export. */
   isCancelled: Type.Optional(Type.Literal(true)),
+  /** A client has begun to download the export. */
+  isRead: Type.Optional(Type.Literal(true)),
   startedMs: timeMs,
   /** When the phase began. */
   sinceMs: timeMs,

@@ -13,8 +13,8 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { readCa } from '../../enrol/ca.ts'
-import { wholeSetOf } from '../../../core/volumes/begin.ts'
-import { stoppingUnitsOf } from '../../../core/volumes/bundles.ts'
+import { situationFor, wholeSetOf } from '../../../core/volumes/begin.ts'
+import { partOf, stoppingUnitsOf } from '../../../core/volumes/bundles.ts'
 import { readVolumeModel } from '../../volumes/operations.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -288,11 +288,13 @@ async function planBackup(context: ApiContext, settings: schemas.BackupSettings)
   const all = model.records.volumes.map(({ value }) => value)
   const volumes = all.flatMap(({ name }) => (isChosen(settings, name) ? name : []))
   const bundles = new Map(
-    volumes.map((name) => model.situationOf(name)).map((each) => [each.bundle, each]),
+    volumes.map((name) => model.situationOf(name)).map((each) => [each.records[0], each]),
   )
   const stops = [...bundles.values()].flatMap((situation) => {
-    const { bundle, records } = situation
-    const units = stoppingUnitsOf(bundle)
+    const request = { kind: 'export', volume: '', exported: volumes } as const
+    const { bundle, records } = situationFor(request, situation)
+    const copied = records.map(({ name }) => name)
+    const units = stoppingUnitsOf(partOf(bundle, copied))
     if (units.length === 0 || wholeSetOf(situation) !== undefined) return []
     const sizes = records.map(({ machine, name }) => context.volumeClient.measure(machine, name))
     return Promise.all(sizes).then(

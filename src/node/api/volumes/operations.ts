@@ -4,14 +4,23 @@ import { machines, projects, volumeStores } from '../../../core/records/keyspace
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { type VolumeOperation, volumeNamePattern } from '../../../core/records/schemas/volume.ts'
-import { coversResourceName, noAccessProblem } from '../../../core/trust/token-limits.ts'
+import {
+  coversResourceName,
+  coversVolume,
+  noAccessProblem,
+} from '../../../core/trust/token-limits.ts'
 import { bundleLoss, type OperationRequest } from '../../../core/volumes/begin.ts'
 import { locksVolumes } from '../../../core/volumes/next-step.ts'
 import { copyOn, type Machines } from '../../../core/volumes/standbys.ts'
 import { snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readLocalRecord } from '../../cluster-state/record-access.ts'
-import { awaitOperation, cancelOperation, readOperation } from '../../volumes/client.ts'
+import {
+  awaitOperation,
+  cancelOperation,
+  markOperation,
+  readOperation,
+} from '../../volumes/client.ts'
 import { decideOperation, readVolumeModel } from '../../volumes/operations.ts'
 import { hasMachineAccess, type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import type { ApiContext } from '../context.ts'
@@ -97,6 +106,7 @@ export const volumeArchiveRoutes = (context: ApiContext): Route[] => [
       const { disconnectSignal: signal } = request.client
       async function* archive(): AsyncGenerator<Uint8Array> {
         try {
+          await markOperation(context.store, id, 'isRead')
           const ready = await awaitOperation(context, id, signal)
           yield* context.volumeClient.read(ready, request.params.name, signal)
         } finally {
@@ -193,7 +203,8 @@ async function readCovered(context: ApiContext, permissions: Permissions, volume
     ({ value: { name } }) => name !== project && volume.startsWith(`${name}_`),
   )
   const coversUnits =
-    users.length === 0 ? !isForeign : users.every(({ name }) => visibility.isVisible(name))
+    situation.records.every((record) => coversVolume(permissions.limits ?? {}, record)) &&
+    (users.length === 0 ? !isForeign : users.every(({ name }) => visibility.isVisible(name)))
   requireCovered(permissions, volume, volumes, [], coversUnits)
   return { cluster, model, situation, ...visibility }
 }

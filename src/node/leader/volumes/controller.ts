@@ -25,6 +25,7 @@ import {
   losesData,
   nextStep,
   type OperationFacts,
+  provenAfterMs,
 } from '../../../core/volumes/next-step.ts'
 import { chooseStandbys, readyCopies, soundStandbys } from '../../../core/volumes/standbys.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -100,7 +101,10 @@ export class VolumeController {
     if (views.some(({ revision }) => revision === undefined)) return
     const hasRecords = this.#views.sets.items.size + this.#views.operations.items.size > 0
     if (!hasRecords && resources.volumes.items.size === 0) return
+    const startedMs = clock.monotonicMs()
     const model = await this.#readModel()
+    // After any change of a unit, that has gone over all units.
+    const computedMs = clock.monotonicMs() - startedMs
     const readSnapshot = once(async () =>
       snapshotOf(await readClusterWithFiles(this.#context), clock),
     )
@@ -114,7 +118,7 @@ export class VolumeController {
     this.#askedMs = new Map([...this.#askedMs].filter(([id]) => ids.has(id)))
     this.#awaitsReports = model.records.operations.some(({ value }) => holdsVolumes(value.phase))
     this.#runner.wakeAfter(hasRecords ? checkEveryMs : Infinity)
-    const work = { units: model.records.volumes.length, computedMs: 0 }
+    const work = { units: model.records.volumes.length, computedMs }
     await pauseAfterPass(clock, work, this.#leaderTerm.signal)
   }
 
@@ -219,18 +223,20 @@ export class VolumeController {
 
   async #areReady(
     units: readonly string[],
-    { id, set: kept, replaces }: VolumeOperation,
+    { set: kept, replaces }: VolumeOperation,
     situation: Situation,
   ): Promise<boolean> {
     const machine = situation.records[0]?.machine ?? ''
     if (situation.machine(machine)?.status !== 'ready') return false
     // Until a new set has a copy, the copies of the old set are the only ones.
-    const set = situation.sets.find((each) => each.tree === id && !kept && replaces.length > 0)
+    const set = !kept && replaces.length > 0 ? situation.sets[0] : undefined
     if (set && set.policy.copies > 1 && readyCopies(set, situation).length === 0) return false
     for (const unit of units) {
       const state = (await readLocalRecord(this.#context.store, keyspace.states, machine, unit))
         ?.value
       if (state?.active !== 'active' || (state.health ?? 'healthy') !== 'healthy') return false
+      // A container that keeps crashing is also active at times.
+      if (situation.nowMs - state.sinceMs < provenAfterMs) return false
     }
     return units.length > 0
   }

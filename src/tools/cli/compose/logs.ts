@@ -69,7 +69,14 @@ export const logs = defineCommand({
     if (follow && until !== undefined) throw usageError('--follow and --until exclude each other')
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const services = chooseServices(await readRevision(node, project), args.services)
-    const rows = (await readState(node, project)).units
+    const state = await readState(node, project)
+    for (const { service, schedule } of state.services) {
+      if (!schedule?.lastJob || !services.some(({ name }) => name === service)) continue
+      const { name, state: last } = schedule.lastJob
+      const command = last === 'running' ? `logs ${name}@1` : `job results ${name} --logs`
+      args.environment.stderr(`${service} runs as a job. Its last output: jangada ${command}\n`)
+    }
+    const rows = state.units
       .filter(({ service }) => services.some(({ name }) => name === service))
       .filter(({ name }) => index === undefined || name.endsWith(`@${index}.service`))
     if (index !== undefined && rows.length === 0)

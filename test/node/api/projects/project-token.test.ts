@@ -1,7 +1,7 @@
 /** A token for one project deploys it, and reaches nothing else. */
 import t, { type Test } from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { networkMembers } from '../../../../src/core/records/keyspace.ts'
+import { networkMembers, volumes } from '../../../../src/core/records/keyspace.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { ids, machine, makeNode, type Node, placement, putUnitState, unitFile } from '../fixture.ts'
@@ -170,6 +170,47 @@ t.test('it neither sees nor changes other projects and units', async (t) => {
       403,
       path,
     )
+})
+
+t.test('it reaches neither the volumes of other projects nor any backup', async (t) => {
+  const { node, ci } = await setUp(t)
+  node.store.put(machine(ids.n1, 'n1', { durable: true }))
+  // The project `shop_old` was removed, and has left its volume.
+  const others = ['shop_eu', 'shop_old', 'shop-admin']
+  for (const project of ['shop', ...others]) {
+    const [name, unit] = [`${project}_data`, `${project}-db@1.service`]
+    const record = { v: 1, name, unit, machine: ids.n1, driver: 'local', sinceMs: 0 } as const
+    node.store.put(volumes.put(record, ids.n1, name))
+  }
+  t.match((await ci.ask('GET', '/v1/volumes')).value.volumes, {
+    length: 1,
+    0: { name: 'shop_data' },
+  })
+  t.equal((await ci.ask('POST', '/v1/volumes/shop_data/operations?kind=export')).status, 200)
+  const refused: [string, string][] = [
+    ['GET', 'backup'],
+    ['DELETE', 'backup/task'],
+    ...['targets', 'list', 'task'].map((end): [string, string] => ['POST', `backup/${end}`]),
+  ]
+  for (const path of others.map((project) => `volumes/${project}_data`)) {
+    const { id } = (await node.ask('POST', `/v1/${path}/operations?kind=export`)).value
+    refused.push(['DELETE', path], ['DELETE', `${path}/operations/${id}`])
+    refused.push(['GET', `${path}/operations/${id}/archive`])
+    refused.push(['GET', `volumes/shop_data/operations/${id}/archive`])
+    for (const kind of ['move', 'failover', 'export', 'import'])
+      refused.push(
+        ['GET', `${path}/plan?kind=${kind}`],
+        ['POST', `${path}/operations?kind=${kind}`],
+      )
+  }
+  for (const [method, path] of refused) {
+    const isForeignId = path.startsWith('volumes/shop_data')
+    t.match(
+      String((await ci.ask(method, `/v1/${path}`)).status),
+      isForeignId ? /^40[34]$/ : '403',
+      path,
+    )
+  }
 })
 
 t.test('a token is refused if its project could be mistaken for another', async (t) => {

@@ -1,9 +1,16 @@
 /** Volumes get standby copies, and fail over to them. `test/sim/invariants/volume-data.ts` checks the data at every start. */
 import t from 'tap'
+import { provenAfterMs } from '../../../../src/core/volumes/next-step.ts'
 import { replaceStandbyAfterMs } from '../../../../src/core/volumes/standbys.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 import { eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
-import { machinesRunning, setMetadata } from '../../../sim/helpers/unit-helpers.ts'
+import {
+  machinesRunning,
+  request,
+  setMetadata,
+  startUnit,
+  unitFile,
+} from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
   deployWriter,
@@ -17,6 +24,7 @@ import {
   untilLost,
   untilPhase,
   untilWritten,
+  writerFile,
 } from '../../../sim/helpers/volume-helpers.ts'
 
 const copies = 'VolumeCopyInterval=1s'
@@ -231,4 +239,88 @@ t.test('later operations do not delete what a failover has set aside', async (t)
   await untilAllDone()
   await cluster.runFor(1000)
   t.ok(first.engine.volumes.readAside('data').includes(lostData!))
+})
+
+t.test('the policy does not fail over while a unit without fencing may write', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, byPolicy)
+  await startUnit(cluster, 'helper.service', writerFile())
+  await until(cluster, 'both run', () => owner.engine.running.length === 2)
+  await untilCopied(cluster)
+  isolate(cluster, owner)
+  await t.resolves(cluster.runFor(20_000))
+  t.equal(ownerOf(cluster), owner)
+})
+
+t.test('a unit that joins the volumes of two machines stops no failover and no move', async (t) => {
+  const cluster = await startVolumeCluster(4)
+  const first = await startWriter(cluster, byPolicy)
+  const [standby] = await untilCopied(cluster)
+  const other = cluster.machines.findLast((each) => each !== first && each !== standby)!
+  await startUnit(cluster, 'files.service', writerFile(`MachineID=${other.id}`, ['files']))
+  await untilWritten(cluster, 'files')
+  const both = unitFile('Fencing=stop', { flags: '-v data:/data -v files:/files' })
+  await startUnit(cluster, 'dump.service', both)
+  await cluster.runFor(2000)
+  t.equal(other.engine.starts, 1, 'the other volume is left alone')
+  first.losePower()
+  t.equal((await untilWritten(cluster)).name, standby?.name)
+  first.restorePower()
+  await untilCopied(cluster)
+  t.equal((await begin(cluster, { kind: 'move', volume: 'data' })).to, other.id)
+  await until(cluster, 'the unit runs', () => machinesRunning(cluster, 'dump.service').length > 0)
+  await until(cluster, 'both are in one set', () => setOf(cluster)?.volumes.includes('files'))
+})
+
+t.test('a volume that is forgotten leaves its set, and the old tree is set aside', async (t) => {
+  const cluster = await startVolumeCluster()
+  const { volumes } = (await startWriter(cluster, copies, ['data', 'log'])).engine
+  await untilCopied(cluster)
+  const log = volumes.read('log')
+  await startWriter(cluster, copies)
+  await cluster.runFor(3000)
+  await request(cluster, 'DELETE', '/v1/volumes/log')
+  await until(cluster, 'data is alone', () => setOf(cluster)?.volumes.length === 1)
+  await untilCopied(cluster)
+  await until(cluster, 'only one tree is left', () => volumes.trees.size === 1)
+  t.ok(volumes.readAside('log').includes(log!))
+})
+
+t.test('the copies of a set stay while no later set has one', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, copies)
+  const [standby] = await untilCopied(cluster)
+  const { id } = setOf(cluster)!
+  for (const { engine } of cluster.machines)
+    if (engine !== owner.engine) engine.volumes.capacityBytes = 0
+  await startWriter(cluster, copies, ['data', 'log'])
+  await startWriter(cluster, copies, ['data', 'log', 'more'])
+  await cluster.runFor(provenAfterMs + 10_000)
+  t.ok(standby!.engine.volumes.snapshots.values().some(({ set }) => set === id))
+})
+
+t.test('a volume in the pool is back after a prune, without a failover', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, byPolicy)
+  await untilCopied(cluster)
+  await cluster.runFor(3000)
+  for (const { id } of owner.engine.all) owner.engine.removeContainer(id)
+  owner.engine.volumes.remove('data')
+  t.equal((await untilWritten(cluster)).name, owner.name)
+  t.same(await eventMessages(cluster, 'volume.missing'), [])
+})
+
+t.test('a move back waits until the old container is gone', async (t) => {
+  const cluster = await startVolumeCluster()
+  const first = await startWriter(cluster, byPolicy)
+  await untilCopied(cluster)
+  first.engine.unremovable.add(first.engine.running[0]!.id)
+  isolate(cluster, first)
+  await until(cluster, 'it has failed over', () => ownerOf(cluster) !== first)
+  cluster.network.healAll()
+  await cluster.runFor(5000)
+  const moving = await begin(cluster, { kind: 'move', volume: 'data', to: first.id })
+  await cluster.runFor(2000)
+  first.engine.unremovable.clear()
+  t.match(await untilPhase(cluster, moving, 'starting'), { phase: 'starting' })
 })

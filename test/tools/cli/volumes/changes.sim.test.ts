@@ -74,6 +74,7 @@ t.test('an export says what it stops, leaves only a complete file, and ends', as
   const before = [...contentOf(cluster, 'data')!]
   const done = await jangada(cluster, line, typed('y\r'))
   t.match(done, { code: 0, out: /db.service stood still for \d+\.\d s\nVolume data is saved/ })
+  t.ok(cluster.records.volumeOperations.values.some(({ isRead }) => isRead))
   t.same(linesOf(readFileSync(file)).slice(0, before.length), before)
   await untilIdle(cluster)
   t.match(await jangada(cluster, line), { code: 1, err: /already exists/, out: /^$/ })
