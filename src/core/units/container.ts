@@ -78,6 +78,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
   const resolver: Resolver = { ...machine, variable: (name) => variables.get(name) ?? '' }
   const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {
+    isPodman: unit.container.flagOrigins !== undefined,
     variable: variableLookup(variables, machine.budget),
     read,
   })
@@ -312,6 +313,7 @@ function checkFor(unit: Omit<PlannedUnit, 'steps'>, specifier: Specifiers): Subm
     },
   }
   const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {
+    isPodman: unit.container.flagOrigins !== undefined,
     variable: variableLookup(fromUnit, budget),
     read: () => ({ kind: 'later' }),
   })

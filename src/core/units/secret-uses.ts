@@ -43,11 +43,14 @@ const options = ['type', 'target', 'uid', 'gid', 'mode']
 export const isSecretName = (text: string): boolean => /^[a-zA-Z0-9][\w.-]{0,127}$/.test(text)
 
 /**
- * Parses `NAME[,type=mount|env|env-file][,target=…][,uid=…][,gid=…][,mode=…]`. If the text is refused, returns the
- * reason.
+ * Parses `NAME[,type=mount|env|env-file][,target=…][,uid=…][,gid=…][,mode=…]`. The name may also be any field, as
+ * `source=NAME`. If the text is refused, returns the reason.
  */
 export function parseSecretUse(text: string): SecretUse | string {
-  const [name = '', ...fields] = parseCsv(text) ?? []
+  const all = parseCsv(text) ?? []
+  const source = all.find((field) => field.startsWith('source=')) ?? all[0] ?? ''
+  const name = source.replace(/^source=/, '')
+  const fields = all.toSpliced(all.indexOf(source), 1)
   if (!isSecretName(name)) {
     return `${text}: begin with the name of a secret: letters, digits, "_", "." and "-"`
   }

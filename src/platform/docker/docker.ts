@@ -647,7 +647,10 @@ function volumesOf(
   const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>
     isUnnamed(Name) || Name.startsWith(keptVolumePrefix)
   const volumes = all.flatMap(({ Name = '' }) => (isUnnamed(Name) ? [] : Name))
-  const anonymousVolumes = all.filter(isAnonymous).map(({ Destination }) => Destination)
+  // /run holds no data that should outlast a container. `ReadOnly=true` mounts a volume there.
+  const anonymousVolumes = all
+    .filter((mount) => isAnonymous(mount) && mount.Destination !== '/run')
+    .map(({ Destination }) => Destination)
   return {
     ...(volumes.length > 0 ? { volumes: volumes.toSorted() } : {}),
     ...(anonymousVolumes.length > 0 ? { anonymousVolumePaths: anonymousVolumes.toSorted() } : {}),

@@ -50,7 +50,8 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
   t.same(refusals(unit('--secret a --secret b,target=a')), [
     '2: --secret: two secrets have the target /run/secrets/a',
   ])
-  t.match(refusals('[Container]\nImage=busybox\nSecret=a b'), [/^3: Secret=a b: .*name/])
+  t.match(refusals('[Container]\nImage=busybox\nSecret="a b"'), [/^3: Secret="a b": .*name/])
+  t.same(specOf('[Container]\nImage=busybox\nSecret=a type=env,source=b').secrets, ['a', 'b'])
 })
 
 t.test('each instance of a template can have its own secret', async (t) => {

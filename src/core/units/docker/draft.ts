@@ -50,6 +50,8 @@ export interface Draft {
   portsNamed: number
   logDriver: string
   noHealthcheck: boolean
+  /** Podman's `--health-interval=disable`. */
+  hasManualHealthcheck?: boolean
   name: string | undefined
   pullPolicy: PullPolicy
 }
@@ -91,6 +93,8 @@ export type FileRead =
   | { readonly kind: 'later' }
 
 export interface RunContext {
+  /** The words are those of `podman run` (see `podman.ts`). */
+  readonly isPodman?: boolean
   /** A variable of the unit, which the `docker` command would find in its environment. */
   variable(name: string): string | undefined
   /** Reads the file at this absolute path on the machine. */

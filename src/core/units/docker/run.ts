@@ -12,8 +12,9 @@ import type {
 } from '../../../base/units/container-spec.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import { longFlag, shortFlag } from './flags.ts'
-import type { DockerFlag } from './flag-kinds.ts'
+import type { Apply, DockerFlag } from './flag-kinds.ts'
 import { newDraft, type Draft, type RunContext } from './draft.ts'
+import { addPodmanDefaults, podmanValues, podmanWarnings } from './podman.ts'
 import { containerInMode, isUserDefinedNetwork, setMount, toRecord } from './setters.ts'
 import { unknownPath, writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
@@ -78,6 +79,10 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     const flagReasons = [...reader.errorsIfNew, ...reader.unsafeEmptyVariables, ...reader.reasons]
     const reasons = [...flagReasons, ...imageReasons, ...conflicts(draft)]
     return { ok: false, reasons }
+  }
+  if (context.isPodman === true) {
+    addPodmanDefaults(draft)
+    reader.warnings.push(...podmanWarnings(draft))
   }
   const partial: RunLine = {
     container: undefined,
@@ -289,7 +294,9 @@ class FlagReader {
     value = isOmittedWord(value) ? '' : withoutMarks(value)
     // Hide the value of an environment variable in messages, because it may be a password.
     const text = flag.name === 'env' ? value.replace(/=.*$/s, '=…') : value
-    if (flag.name !== 'health-cmd') this.values.push({ value, text: `${written}: ${text}` })
+    const isScript =
+      flag.name === 'health-cmd' || (flag.name === 'entrypoint' && value.startsWith('['))
+    if (!isScript) this.values.push({ value, text: `${written}: ${text}` })
     const isUnknown = value.includes(unknownValue)
     if (isUnknown) this.isIncomplete = true
     if (isUnknown && flag.name === 'secret') this.hasUnknownSecret = true
@@ -298,9 +305,17 @@ class FlagReader {
     if (isUnknown && flag.name === 'name') this.draft.name = value
     if (isUnknown) this.#addBinds(unknownBindsOf(flag.name, value))
     if (isUnknown) return true
-    const refusal = flag.handling.apply(this.draft, value, this.#context)
-    if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
+    for (const refusal of this.#apply(flag.name, flag.handling.apply, value))
+      this.reasons.push(`${written}: ${refusal}`)
     return true
+  }
+
+  /** Returns the reasons for refusing the value. */
+  #apply(name: string, apply: Apply, value: string): readonly string[] {
+    const translate = this.#context.isPodman === true ? podmanValues[name] : undefined
+    const values = translate?.(value, this.draft, this.#context) ?? [value]
+    if (typeof values === 'string') return [values]
+    return values.flatMap((each) => apply(this.draft, each, this.#context) ?? [])
   }
 }
 

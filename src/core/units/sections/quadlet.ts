@@ -1,12 +1,11 @@
 /**
  * The `[Container]` section, which replaces a `docker run` line. Its keys are those of Podman Quadlet
- * (podman-systemd.unit(5), Podman 5). Each key is translated to a `docker run` flag, so that the section goes through
+ * (podman-systemd.unit(5), Podman 5). Each key becomes the flag that Quadlet writes, so that the section goes through
  * the same checks as a `docker run` line. Specifiers and variables are expanded as in an `ExecStart=` line, because
- * Quadlet turns the section into that line. Where Podman's defaults differ from Docker's, Podman's apply.
+ * Quadlet turns the section into that line. `docker/podman.ts` translates Podman's values and defaults.
  */
 import { explainMissingColumn, instanceVariables, readJobInstance } from './job-instance.ts'
 import { machineVariables } from '../../../base/units/machine-variables.ts'
-import { readBoolean } from './placement.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import { valuesOfKey } from './service.ts'
 import type {
@@ -19,84 +18,92 @@ import type {
 } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
 
-type Rule =
-  /** `--flag=VALUE` for each value. */
-  | { readonly kind: 'values'; readonly flag: string; readonly prefix?: string }
-  /** Like `values`, but only the last value is used. */
-  | { readonly kind: 'last'; readonly flag: string; readonly prefix?: string }
-  /** `--flag=WORD` for each word of each value. */
-  | { readonly kind: 'words'; readonly flag: string }
-  /** If the value is true, emits `--flag=GIVEN`. `given` defaults to `true`. */
-  | { readonly kind: 'switch'; readonly flag: string; readonly given?: string }
-  /** Handled by `readContainerSection` itself. */
-  | { readonly kind: 'own'; readonly flag?: string }
+/**
+ * How Quadlet reads a key. An empty assignment clears the earlier ones.
+ * - `last`: the last value, without its enclosing double quotes.
+ * - `lastOrEmpty`: like `last`, but an empty value counts.
+ * - `switch`: like `last`, and either true or false.
+ * - `all`: each value, as it is written.
+ * - `words`: the words of each value. Quotes join words, and a backslash is an ordinary character.
+ * - `arguments`: like `words`, with C escapes.
+ * - `lastArguments`: like `arguments`, of the last value only.
+ */
+type Reading = 'last' | 'lastOrEmpty' | 'switch' | 'all' | 'words' | 'arguments' | 'lastArguments'
 
-const values = (flag: string): Rule => ({ kind: 'values', flag })
-const lastValueAs = (flag: string, prefix = ''): Rule => ({ kind: 'last', flag, prefix })
-const words = (flag: string): Rule => ({ kind: 'words', flag })
-const toggle = (flag: string): Rule => ({ kind: 'switch', flag })
-const security = (prefix: string): Rule => lastValueAs('security-opt', prefix)
+/**
+ * The flag gets each value, after `prefix`. The flag of a switch that is on gets only `prefix`. `readContainerSection`
+ * places the values of the keys that have no flag.
+ */
+type Rule = readonly [reading: Reading, flag?: string, prefix?: string]
 
-const rules: Readonly<Record<string, Rule>> = {
-  Image: { kind: 'own' },
-  Exec: { kind: 'own' },
-  Entrypoint: { kind: 'own', flag: 'entrypoint' },
-  PodmanArgs: { kind: 'own' },
-  User: { kind: 'own', flag: 'user' },
-  Group: { kind: 'own', flag: 'user' },
-  AddCapability: words('cap-add'),
-  AddDevice: words('device'),
-  AddHost: values('add-host'),
-  AppArmor: security('apparmor='),
-  ContainerName: lastValueAs('name'),
-  Cpus: lastValueAs('cpus'),
-  DNS: values('dns'),
-  DNSOption: values('dns-option'),
-  DNSSearch: values('dns-search'),
-  DropCapability: words('cap-drop'),
-  Environment: words('env'),
-  EnvironmentFile: values('env-file'),
-  ExposeHostPort: values('expose'),
-  GroupAdd: values('group-add'),
-  HealthCmd: lastValueAs('health-cmd'),
-  HealthInterval: lastValueAs('health-interval'),
-  HealthRetries: lastValueAs('health-retries'),
-  HealthStartPeriod: lastValueAs('health-start-period'),
-  HealthTimeout: lastValueAs('health-timeout'),
-  HostName: lastValueAs('hostname'),
-  IP: lastValueAs('ip'),
-  IP6: lastValueAs('ip6'),
-  Label: words('label'),
-  LogDriver: lastValueAs('log-driver'),
-  LogOpt: values('log-opt'),
-  Memory: lastValueAs('memory'),
-  Mount: values('mount'),
-  Network: values('network'),
-  NetworkAlias: values('network-alias'),
-  NoNewPrivileges: { kind: 'switch', flag: 'security-opt', given: 'no-new-privileges' },
-  PidsLimit: lastValueAs('pids-limit'),
-  PublishPort: values('publish'),
-  Pull: lastValueAs('pull'),
-  ReadOnly: { kind: 'own', flag: 'read-only' },
-  RunInit: toggle('init'),
-  SeccompProfile: security('seccomp='),
-  Secret: values('secret'),
-  SecurityLabelDisable: { kind: 'switch', flag: 'security-opt', given: 'label=disable' },
-  SecurityLabelFileType: security('label=filetype:'),
-  SecurityLabelLevel: security('label=level:'),
-  SecurityLabelType: security('label=type:'),
-  ShmSize: lastValueAs('shm-size'),
-  StopSignal: lastValueAs('stop-signal'),
-  StopTimeout: lastValueAs('stop-timeout'),
-  Sysctl: words('sysctl'),
-  Tmpfs: { kind: 'own', flag: 'tmpfs' },
-  Ulimit: values('ulimit'),
-  UserNS: lastValueAs('userns'),
-  Volume: values('volume'),
-  WorkingDir: lastValueAs('workdir'),
+const rules = {
+  Image: ['last'],
+  Exec: ['lastArguments'],
+  Entrypoint: ['lastOrEmpty', 'entrypoint'],
+  PodmanArgs: ['arguments'],
+  User: ['last'],
+  Group: ['last'],
+  AddCapability: ['words', 'cap-add'],
+  AddDevice: ['words', 'device'],
+  AddHost: ['all', 'add-host'],
+  AppArmor: ['last', 'security-opt', 'apparmor='],
+  ContainerName: ['last', 'name'],
+  Cpus: ['last', 'cpus'],
+  DNS: ['all', 'dns'],
+  DNSOption: ['all', 'dns-option'],
+  DNSSearch: ['all', 'dns-search'],
+  DropCapability: ['words', 'cap-drop'],
+  Environment: ['arguments', 'env'],
+  EnvironmentFile: ['arguments', 'env-file'],
+  ExposeHostPort: ['all', 'expose'],
+  GroupAdd: ['all', 'group-add'],
+  HealthCmd: ['last', 'health-cmd'],
+  HealthInterval: ['last', 'health-interval'],
+  HealthRetries: ['last', 'health-retries'],
+  HealthStartPeriod: ['last', 'health-start-period'],
+  HealthTimeout: ['last', 'health-timeout'],
+  HostName: ['last', 'hostname'],
+  IP: ['last', 'ip'],
+  IP6: ['last', 'ip6'],
+  Label: ['arguments', 'label'],
+  LogDriver: ['last', 'log-driver'],
+  LogOpt: ['words', 'log-opt'],
+  Memory: ['last', 'memory'],
+  Mount: ['arguments', 'mount'],
+  Network: ['all', 'network'],
+  NetworkAlias: ['all', 'network-alias'],
+  NoNewPrivileges: ['switch', 'security-opt', 'no-new-privileges'],
+  PidsLimit: ['last', 'pids-limit'],
+  PublishPort: ['all', 'publish'],
+  Pull: ['last', 'pull'],
+  ReadOnly: ['switch', 'read-only', 'true'],
+  RunInit: ['switch', 'init', 'true'],
+  SeccompProfile: ['last', 'security-opt', 'seccomp='],
+  Secret: ['arguments', 'secret'],
+  SecurityLabelDisable: ['switch', 'security-opt', 'label=disable'],
+  SecurityLabelFileType: ['last', 'security-opt', 'label=filetype:'],
+  SecurityLabelLevel: ['last', 'security-opt', 'label=level:'],
+  SecurityLabelType: ['last', 'security-opt', 'label=type:'],
+  ShmSize: ['last', 'shm-size'],
+  StopSignal: ['last', 'stop-signal'],
+  StopTimeout: ['last', 'stop-timeout'],
+  Sysctl: ['words', 'sysctl'],
+  Tmpfs: ['all', 'tmpfs'],
+  Ulimit: ['all', 'ulimit'],
+  UserNS: ['last', 'userns'],
+  Volume: ['all', 'volume'],
+  WorkingDir: ['last', 'workdir'],
+} as const satisfies Record<string, Rule>
+
+type Key = keyof typeof rules
+
+/** One value or word, with the line that it comes from. */
+interface Value {
+  readonly option: LocatedOption
+  readonly text: string
 }
 
-export const containerKeys: readonly string[] = Object.keys(rules)
+export const containerKeys = Object.keys(rules) as readonly Key[]
 
 /** Advice for Quadlet's keys that are not supported. */
 export const containerKeyAdvice: Readonly<Record<string, string>> = {
@@ -107,7 +114,7 @@ export const containerKeyAdvice: Readonly<Record<string, string>> = {
   'Container.Notify': 'a unit counts as started as soon as its container runs',
   'Container.Pod': 'use MachineOf= in [X-Fleet] to share a machine',
   'Container.ReadOnlyTmpfs':
-    'with ReadOnly=true, /run, /tmp and /var/tmp are writable; to make them read-only, use PodmanArgs=--read-only',
+    'with ReadOnly=true, /run, /tmp and /var/tmp are writable; to make one read-only, write Tmpfs=/tmp:ro',
   'Container.Rootfs': 'a container is created from an image',
   'Container.Timezone': 'write Environment=TZ=Europe/Paris',
 }
@@ -127,25 +134,7 @@ const quadletFiles: Readonly<Record<string, { readonly what: string; readonly na
   Volume: { what: 'volume', name: /^([^:/]+)\.volume(?::|$)/ },
 }
 
-/**
- * With `podman run --read-only`, Podman mounts a writable tmpfs on these paths (`--read-only-tmpfs`), unless something
- * else is mounted there.
- */
-const writablePaths = ['/run', '/tmp', '/var/tmp']
-const mountKeys = ['Volume', 'Mount', 'Tmpfs', 'PodmanArgs']
-
-/**
- * Adds Podman's defaults: programs may run on a tmpfs, and every user may write to it. Docker's defaults are
- * `noexec` and the mode of the directory in the image.
- */
-function podmanTmpfs(value: string): string {
-  const [path = '', ...rest] = value.split(':')
-  const given = rest.join(':').split(',')
-  const options = given.filter((option) => option !== '')
-  if (!options.some((option) => option === 'exec' || option === 'noexec')) options.push('exec')
-  if (!options.some((option) => option.startsWith('mode='))) options.push('mode=1777')
-  return `${path}:${options.join(',')}`
-}
+const unquoted = (value: string): string => value.replace(/^"(.*)"$/s, '$1')
 
 /** Makes the next word the image, even if it looks like a flag. */
 const endOfFlags: UnexpandedText = [{ kind: 'text', text: '--' }]
@@ -164,23 +153,22 @@ export function readContainerSection(
   const reader = new SectionReader(options, name, diagnostics)
   const first = options.find(({ section }) => section === 'Container')
   const line = first?.line ?? 0
-  const image = reader.lastValueOf('Image')
+  const [image] = reader.valuesOf('Image')
   if (image === undefined) {
     report(line, 'Image= is missing in [Container]')
     return undefined
   }
-  for (const key of containerKeys) reader.readFlag(key, rules[key] as Rule)
+  for (const key of containerKeys) reader.readFlag(key)
   reader.readUser()
-  reader.readTmpfs()
-  const entry = reader.readEntrypoint()
-  const flags = [...reader.flags, ...reader.split('PodmanArgs'), endOfFlags]
-  const command = [...entry, ...reader.split('Exec')]
+  const wordsOf = (key: Key) => reader.valuesOf(key).map((value) => reader.word(value))
+  const flags = [...reader.flags, ...wordsOf('PodmanArgs'), endOfFlags]
+  const words = [...flags, reader.word(image), ...wordsOf('Exec')]
   return reader.isValid
     ? {
-        words: [...flags, reader.word(image, image.value), ...command],
+        words,
         ignoreFailure: false,
         file,
-        line: image.line,
+        line: image.option.line,
         flagOrigins: reader.flagOrigins,
       }
     : undefined
@@ -190,7 +178,7 @@ export function readContainerSection(
 export function refuseQuadletFiles(options: readonly LocatedOption[], report: Report): void {
   for (const [key, { what, name }] of Object.entries(quadletFiles)) {
     for (const { value, line } of valuesOfKey(options, 'Container', key)) {
-      const found = name.exec(value)?.[1]
+      const found = name.exec(unquoted(value))?.[1]
       if (found === undefined) continue
       report(
         line,
@@ -231,98 +219,52 @@ class SectionReader {
     this.#variables = variablesOf(options)
   }
 
-  all(key: string): readonly LocatedOption[] {
-    return valuesOfKey(this.#options, 'Container', key)
+  valuesOf(key: Key): readonly Value[] {
+    const [reading] = rules[key]
+    const options =
+      reading === 'lastOrEmpty'
+        ? this.#options.filter(({ section, name }) => section === 'Container' && name === key)
+        : valuesOfKey(this.#options, 'Container', key)
+    const readsAll = reading === 'all' || reading === 'words' || reading === 'arguments'
+    return (readsAll ? options : options.slice(-1)).flatMap((option) =>
+      this.#read(option, reading).map((text) => ({ option, text })),
+    )
   }
 
-  lastValueOf(key: string): LocatedOption | undefined {
-    return this.all(key).at(-1)
-  }
-
-  readFlag(key: string, rule: Rule): void {
-    switch (rule.kind) {
-      case 'own':
-        return
-      case 'values':
-        for (const option of this.all(key)) this.#flag(rule.flag, option, option.value)
-        return
-      case 'last': {
-        const option = this.lastValueOf(key)
-        if (option !== undefined) this.#flag(rule.flag, option, `${rule.prefix}${option.value}`)
-        return
-      }
-      case 'words':
-        for (const option of this.all(key)) {
-          for (const word of this.#split(option)) this.#flag(rule.flag, option, word)
-        }
-        return
+  #read(option: LocatedOption, reading: Reading): readonly string[] {
+    const value = unquoted(option.value)
+    switch (reading) {
+      case 'all':
+        return [option.value]
+      case 'last':
+        return value === '' ? [] : [value]
+      case 'lastOrEmpty':
+        return [value]
+      case 'switch':
+        if (/^(?:true|yes|1|on)$/i.test(value)) return ['']
+        if (!/^(?:false|no|0|off|)$/i.test(value)) this.#refuse(option, 'expected true or false')
+        return []
       default:
-        this.#switch(key, rule.flag, rule.given ?? 'true')
+        return this.#split(option, reading !== 'words')
     }
+  }
+
+  readFlag(key: Key): void {
+    const [, flag, prefix = '']: Rule = rules[key]
+    if (flag === undefined) return
+    for (const { option, text } of this.valuesOf(key)) this.#flag(flag, option, prefix + text)
   }
 
   /** `User=` and `Group=` together become one flag. */
   readUser(): void {
-    const user = this.lastValueOf('User')
-    const group = this.lastValueOf('Group')
-    if (group !== undefined && user === undefined) this.#refuse(group, 'also set User=')
-    else if (user !== undefined) {
-      const value = group === undefined ? user.value : `${user.value}:${group.value}`
-      this.#flag('user', group ?? user, value)
-    }
+    const [user] = this.valuesOf('User')
+    const [group] = this.valuesOf('Group')
+    if (user !== undefined)
+      this.#flag('user', (group ?? user).option, group ? `${user.text}:${group.text}` : user.text)
+    else if (group !== undefined) this.#refuse(group.option, 'also set User=')
   }
 
-  /** A read-only container still gets writable directories, as with `podman run --read-only`. */
-  readTmpfs(): void {
-    for (const option of this.all('Tmpfs')) this.#flag('tmpfs', option, podmanTmpfs(option.value))
-    const readOnly = this.lastValueOf('ReadOnly')
-    const isReadOnly = readOnly !== undefined && this.#switch('ReadOnly', 'read-only', 'true')
-    if (!isReadOnly) return
-    for (const path of writablePaths) {
-      const isTaken = mountKeys.some((key) =>
-        this.all(key).some(({ value }) => value.split(/[\s:,=]/).includes(path)),
-      )
-      if (!isTaken) this.#flag('tmpfs', readOnly, podmanTmpfs(path))
-    }
-  }
-
-  /**
-   * Reads `Entrypoint=`. If the value is a JSON list, its first item is the program, and the other items are returned
-   * as the first arguments of the command.
-   */
-  readEntrypoint(): readonly UnexpandedText[] {
-    const option = this.lastValueOf('Entrypoint')
-    if (option === undefined) return []
-    const [program = '', ...rest] = this.#listOf(option)
-    this.#flag('entrypoint', option, program)
-    return rest.map((text) => this.word(option, text))
-  }
-
-  #listOf(option: LocatedOption): readonly string[] {
-    if (!option.value.startsWith('[')) return [option.value]
-    try {
-      const list: unknown = JSON.parse(option.value)
-      if (
-        Array.isArray(list) &&
-        list.length > 0 &&
-        list.every((item) => typeof item === 'string')
-      ) {
-        return list
-      }
-    } catch {
-      // Reported below.
-    }
-    this.#refuse(option, 'expected a program, or a JSON list of strings')
-    return []
-  }
-
-  /** Splits the values of a command-line key into words. */
-  split(key: 'Exec' | 'PodmanArgs'): readonly UnexpandedText[] {
-    const options = key === 'Exec' ? this.all(key).slice(-1) : this.all(key)
-    return options.flatMap((option) => this.#split(option).map((text) => this.word(option, text)))
-  }
-
-  word(option: LocatedOption, text: string): UnexpandedText {
+  word({ option, text }: Value): UnexpandedText {
     const result = parseUnexpanded(text, this.#name, { variables: true })
     if (result.ok && result.errorOnSubmit !== undefined) {
       this.#diagnostics.errorOnSubmit(
@@ -352,25 +294,21 @@ class SectionReader {
     return { kind: 'text', text }
   }
 
-  #split(option: LocatedOption): readonly string[] {
-    const split = splitWords(option.value)
-    if (split.ok) return split.words
-    this.#refuse(option, split.reason)
-    return []
-  }
-
-  /** Returns whether the switch is on. */
-  #switch(key: string, flag: string, given: string): boolean {
-    const option = this.lastValueOf(key)
-    if (option === undefined) return false
-    const isOn = readBoolean(option.value)
-    if (isOn === undefined) this.#refuse(option, 'expected true or false')
-    else if (isOn) this.#flag(flag, option, given)
-    return isOn === true
+  #split(option: LocatedOption, hasEscapes: boolean): readonly string[] {
+    const split = splitWords(option.value, { hasEscapes })
+    if (!split.ok) this.#refuse(option, split.reason)
+    else if (split.unknownEscape !== undefined) {
+      const reason = `Quadlet ignores a line with the escape ${split.unknownEscape}; write \\\\ for a backslash`
+      this.#diagnostics.errorOnSubmit(option.line, `${option.name}=: ${reason}`)
+    } else if (split.words.includes('')) {
+      const reason = 'the empty word is passed on. Quadlet would drop it, and the words after it'
+      this.#diagnostics.warn(option.line, `${option.name}=${option.value}: ${reason}`)
+    }
+    return split.ok ? split.words : []
   }
 
   #flag(flag: string, option: LocatedOption, value: string): void {
-    const [start, ...rest] = this.word(option, `--${flag}=${value}`)
+    const [start, ...rest] = this.word({ option, text: `--${flag}=${value}` })
     if (start === undefined) return
     this.flags.push([start, ...rest])
     this.flagOrigins.push({ flag, key: option.name, value: option.value, line: option.line })

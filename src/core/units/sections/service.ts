@@ -341,7 +341,10 @@ function readDependency(word: string, name: ParsedUnitName): readonly string[] |
   if (unexpanded.parts.some((part) => part.kind === 'specifier' && /[mH]/.test(part.letter))) {
     return '%m and %H cannot be used here, because a unit can move to another machine'
   }
-  const other = formatUnexpanded(unexpanded.parts)
+  // Quadlet's `db.container` is the unit `db.service`.
+  const other = formatUnexpanded(unexpanded.parts).replace(/\.container$/, '.service')
+  if (/\.(?:volume|network|pod|image|build|kube|artifact)$/.test(other))
+    return "of Quadlet's files, only .container files are supported"
   if (servicesOnEveryMachine.has(other) || /^[\w@.:\\-]+\.target$/.test(other)) return []
   if (name.kind === 'template' && other.includes('%')) return [other]
   if (other === name.name) return `${other} is the unit itself`

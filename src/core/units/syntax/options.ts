@@ -96,7 +96,7 @@ function valueOf(rawValue: string): string {
 
 interface LogicalLine {
   readonly line: number
-  /** The joined lines, with a space for each backslash and newline. */
+  /** The joined lines, without their backslashes and newlines. */
   readonly text: string
   /** The original text with backslashes and newlines. Present only when there were several lines. */
   readonly rawValue?: string
@@ -104,27 +104,29 @@ interface LogicalLine {
 
 /**
  * Joins lines that end in a backslash. A comment line between continued lines is dropped and does not end the
- * continuation.
+ * continuation. Quadlet has its own rules, for the whole file: it trims each line, and adds no space. It also skips empty
+ * lines. Here they always end the continuation, so that a section can be appended to any file.
  */
 function* logicalLines(text: string): Generator<LogicalLine> {
   let continued: { line: number; parts: string[] } | undefined
-  for (const [at, raw] of text
-    .replace(/^\uFEFF/, '')
-    .split(/\r\n|\n/)
-    .entries()) {
+  const lines = text.replace(/^\uFEFF/, '').split(/\r\n|\n/)
+  const isQuadlet = lines.some((line) => line.trim() === '[Container]')
+  const joint = isQuadlet ? '' : ' '
+  for (const [at, written] of lines.entries()) {
+    const raw = isQuadlet ? written.trim() : written
     if (/^\s*[#;]/.test(raw)) continue
     const line = continued?.line ?? at + 1
-    if (isContinued(raw)) {
+    if (isQuadlet ? raw.endsWith('\\') : isContinued(raw)) {
       continued ??= { line, parts: [] }
       continued.parts.push(raw.slice(0, -1))
     } else {
       if (continued === undefined) yield { line, text: raw }
-      else yield joinLines(line, [...continued.parts, raw])
+      else yield joinLines(line, [...continued.parts, raw], joint)
       continued = undefined
     }
   }
   // The text ends in a backslash, and no line follows.
-  if (continued !== undefined) yield joinLines(continued.line, continued.parts)
+  if (continued !== undefined) yield joinLines(continued.line, continued.parts, joint)
 }
 
 /** Two backslashes are an escaped backslash, so only an odd number of them continues the line. */
@@ -134,9 +136,9 @@ function isContinued(line: string): boolean {
   return backslashes % 2 === 1
 }
 
-const joinLines = (line: number, parts: readonly string[]): LogicalLine => ({
+const joinLines = (line: number, parts: readonly string[], joint: string): LogicalLine => ({
   line,
-  text: parts.join(' '),
+  text: parts.join(joint),
   ...(parts.length === 1 ? {} : { rawValue: parts.map(blankAsEmpty).join('\\\n') }),
 })
 

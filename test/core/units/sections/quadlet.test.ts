@@ -30,7 +30,8 @@ t.test('a [Container] section and a docker run line give the same container', as
   const line = dockerRun(
     '-p 8080:80 -p 8443:443 -e A=1 -e "B=two words" -e NAME=%i -v /srv/%p:/data:ro -m 512m --cpus 1.5 ' +
       '--shm-size 1g --cap-add NET_ADMIN --cap-add SYS_TIME --security-opt no-new-privileges --read-only ' +
-      '--tmpfs /run:exec,mode=1777 --tmpfs /tmp:exec,mode=1777 --tmpfs /var/tmp:exec,mode=1777 ' +
+      '-v /run --tmpfs /tmp:exec,mode=1777 --tmpfs /var/tmp:exec,mode=1777 ' +
+      '--cap-drop AUDIT_WRITE --cap-drop MKNOD --cap-drop NET_RAW ' +
       '-u 1000:1001 --hostname web-%i --oom-score-adj 100 --cpu-shares 512',
     'serve "the $$HOME" %i',
   )
@@ -44,7 +45,7 @@ t.test("Podman's defaults apply where they differ from Docker's", async (t) => {
   const open = 'exec,mode=1777'
   t.same(tmpfsOf('Tmpfs=/cache'), { '/cache': open })
   t.same(tmpfsOf('Tmpfs=/cache:size=64m,noexec'), { '/cache': 'size=64m,noexec,mode=1777' })
-  t.same(tmpfsOf('ReadOnly=true'), { '/run': open, '/tmp': open, '/var/tmp': open })
+  t.same(tmpfsOf('ReadOnly=true'), { '/tmp': open, '/var/tmp': open })
   const mounted = ['Tmpfs=/tmp:size=1m', 'Volume=data:/run']
   t.same(tmpfsOf('ReadOnly=true', ...mounted), { '/tmp': `size=1m,${open}`, '/var/tmp': open })
   t.equal(tmpfsOf('ReadOnly=false'), undefined)
@@ -84,11 +85,11 @@ t.test('a key with several devices adds each of them', async (t) => {
   t.match(HostConfig?.Devices, [{ PathOnHost: '/dev/null' }, { PathOnHost: '/dev/zero' }])
 })
 
-t.test('the rest of an entry point list comes before the command', async (t) => {
+t.test('an entry point can be a list', async (t) => {
   const { Entrypoint, Cmd } = containerOf(
     specOf(container('Entrypoint=["/bin/sh", "-c"]', 'Exec="echo hi"')),
   )
-  t.same({ Entrypoint, Cmd }, { Entrypoint: ['/bin/sh'], Cmd: ['-c', 'echo hi'] })
+  t.same({ Entrypoint, Cmd }, { Entrypoint: ['/bin/sh', '-c'], Cmd: ['echo hi'] })
   t.match(refusals(container('Entrypoint=[1]')), [
     /^3: Entrypoint=\[1\]: expected a program, or a JSON list/,
   ])
@@ -149,4 +150,10 @@ t.test('names of other Quadlet files are refused', async (t) => {
   t.ok(specOf(container('Volume=data.volume:/data')), 'a stored unit is still accepted')
   const similarNames = ['Volume=/srv/data.volume:/data', 'Volume=volume:/data', 'Network=network']
   t.same(refusals(container(...similarNames, 'Image=example/web.build:1.image')), [])
+})
+
+t.test('a dependency on a .container file is one on its unit', async (t) => {
+  const text = `[Unit]\nRequires=db.container\nAfter=db.container\n${container()}`
+  t.match(specOf(text).dependencies, { requires: ['db.service'], after: ['db.service'] })
+  t.match(refusals(`[Unit]\nRequires=data.volume\n${container()}`), [/only .container files/])
 })
