@@ -12,7 +12,7 @@ export const intended: readonly Difference[] = [
   {
     why: 'each program adds its own variables, labels and files',
     lines:
-      /^\w+: (?:variable (?:container|JANGADA_\w+)=|label (?:jangada\.|PODMAN_SYSTEMD_UNIT)|\w+ \S*\/(?:\.containerenv|(?:podman|docker)-init) |owner \/ )/,
+      /^\w+: (?:variable (?:container|JANGADA_\w+)=|label (?:jangada\.|PODMAN_SYSTEMD_UNIT)|\w+ \S*\/(?:\.containerenv|(?:podman|docker)-init) |owner \/ |file \/ sbin$)/,
   },
   {
     why: "the default limits are the engine's",
@@ -27,7 +27,7 @@ export const intended: readonly Difference[] = [
   {
     why: "Docker's name server forwards to the same servers",
     lines: /^Podman: resolver nameserver |^Jangada: resolver (?:nameserver 127\.0\.0\.11|options ndots:0)/,
-    files: /^Network=(?:web|two)/m,
+    files: /^Network=(?!host|none|podman|bridge|private)/m,
   },
   {
     why: 'Docker writes /etc/resolv.conf even without a network',
@@ -47,13 +47,18 @@ export const intended: readonly Difference[] = [
   {
     why: 'a new volume belongs to root',
     lines: /^Podman: owner \S+ [1-9]\d*:\d+ 755$|^Jangada: owner \S+ 0:0 755$/,
-    files: /^(?=.*^User=)(?=.*^(?:Volume|Mount)=\w)/ms,
+    files: /^(?=.*^User=)(?=.*^(?:Volume|Mount)="?\w)/ms,
   },
   { why: 'an empty word is passed on, with a warning', lines: /^\w+: arguments /, files: /^Exec=.* ""/m },
   {
     why: 'Podman adds an unknown user to /etc/passwd, with the working directory as its home',
     lines: /^\w+: variable HOME=/,
     files: /^User=\d/m,
+  },
+  {
+    why: 'in a read-only container, Podman mounts a tmpfs on /var/tmp in addition to a volume',
+    lines: /^Podman: \w+ \/var\/tmp tmpfs/,
+    files: /^Volume=\/var\/tmp$/m,
   },
   {
     why: '/run of a read-only container is a volume, so that it has the content of the image',
