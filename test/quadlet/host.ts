@@ -186,6 +186,6 @@ function settingsOf({ Name, State, Config, HostConfig, NetworkSettings }: Inspec
     `stop ${signal} ${Config.StopTimeout ?? 10}`,
     `log ${HostConfig.LogConfig.Type.replace('k8s-file', 'json-file')}`,
     `check ${State.Health?.Log?.[0]?.Output.trim() ?? ''}`,
-    `health ${hasCheck ? JSON.stringify([Test, Object.entries(health).map(String).toSorted()]) : 'none'}`,
+    `health ${hasCheck ? JSON.stringify([Test.join(' '), Object.entries(health).map(String).toSorted()]) : 'none'}`,
   ]
 }

@@ -31,7 +31,7 @@ export function runnablePartOf(text: string): string {
     .replaceAll(/^(?:Image|Entrypoint|PublishPort|Pull|AddDevice|IP6?|SeccompProfile|AppArmor)=.*/gm, '')
     // The conmon of conda-forge cannot write to the journal.
     .replaceAll(/^Log(?:Driver=journald|Opt=tag=).*/gm, '')
-    .replaceAll(/^(?:PodmanArgs=.*--(?:device|gpus|privileged)|Network=container:|Secret=(?!.*target=)).*/gm, '')
+    .replaceAll(/^(?:PodmanArgs=.*--(?:device|gpus|privileged)|Mount=.*type=bind|Network=container:|Secret=(?!.*target=)).*/gm, '')
     .replaceAll(/^Volume=\/[^:\n]*:(?!\/(?:etc|dev|proc|sys|bin)\b)/gm, 'Volume=/srv/probe:')
     .replaceAll(/^Volume=\/(?!srv\/probe:).*:.*/gm, '')
     .replaceAll(/^EnvironmentFile=.*/gm, 'EnvironmentFile=/srv/probe/web.env')
