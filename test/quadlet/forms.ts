@@ -100,8 +100,9 @@ export interface Case {
 
 export const cases: readonly Case[] = Object.entries(samples).flatMap(([key, [one, two]]) =>
   Object.entries(forms).map(([form, write]) => {
-    const lines = write(one, two).map((value) => `${key}=${value}`).join('\n')
+    const lines = write(one, two)
+      .map((value) => `${key}=${value}`)
+      .join('\n')
     return { key, form, lines, text: fileOf(`${needs[key] ?? ''}\n${lines}`) }
   }),
 )
-

@@ -118,7 +118,9 @@ export class Host {
     try {
       // The rack's network has no network-online.target.
       const text = service.replaceAll(/^(?:Wants|After|RequiresMountsFor)=.*\n/gm, '')
-      const [container] = JSON.parse(await this.shell(start, unit, text.replaceAll('10.9.', '10.8.')))
+      const [container] = JSON.parse(
+        await this.shell(start, unit, text.replaceAll('10.9.', '10.8.')),
+      )
       const { Id, Config } = container as Inspection
       const check = `podman healthcheck run $0 >&2; podman inspect $0`
       const checked = isQuick(Config) ? JSON.parse(await this.shell(check, Id))[0] : container
@@ -159,7 +161,9 @@ export class Host {
 }
 
 const failureOf = (error: unknown): Report => [
-  `failure ${String(error).replace(/^.*: exit code \d+: /s, '').replaceAll('\n', ' ')}`,
+  `failure ${String(error)
+    .replace(/^.*: exit code \d+: /s, '')
+    .replaceAll('\n', ' ')}`,
 ]
 
 /** Whether the health check runs soon enough to wait for it. */
@@ -177,7 +181,9 @@ function settingsOf({ Name, State, Config, HostConfig, NetworkSettings }: Inspec
     ...Object.entries(Config.Labels ?? {}).map(([key, value]) => `label ${key}=${value}`),
     ...Object.keys(Config.ExposedPorts ?? {}).map((port) => `exposed ${port}`),
     ...Object.entries(HostConfig.PortBindings ?? {}).flatMap(([port, bindings]) =>
-      (bindings ?? []).map(({ HostIp, HostPort }) => `port ${HostIp || '0.0.0.0'}:${HostPort}:${port}`),
+      (bindings ?? []).map(
+        ({ HostIp, HostPort }) => `port ${HostIp || '0.0.0.0'}:${HostPort}:${port}`,
+      ),
     ),
     ...Object.entries(NetworkSettings.Networks ?? {}).flatMap(([network, { Aliases }]) =>
       // Podman's name server also answers for the name of the container.

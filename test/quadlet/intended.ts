@@ -26,7 +26,8 @@ export const intended: readonly Difference[] = [
   },
   {
     why: "Docker's name server forwards to the same servers",
-    lines: /^Podman: resolver nameserver |^Jangada: resolver (?:nameserver 127\.0\.0\.11|options ndots:0)/,
+    lines:
+      /^Podman: resolver nameserver |^Jangada: resolver (?:nameserver 127\.0\.0\.11|options ndots:0)/,
     files: /^Network=(?!host|none|podman|bridge|private)/m,
   },
   {
@@ -36,20 +37,29 @@ export const intended: readonly Difference[] = [
   },
   {
     why: 'secrets are read-only, and named volumes have neither nosuid nor nodev',
-    lines: /^Podman: (?:\w+ \/run\/secrets |option \S+ other no(?:suid|dev)$)|^Jangada: option \/run\/secrets\/\S+ other ro$/,
+    lines:
+      /^Podman: (?:\w+ \/run\/secrets |option \S+ other no(?:suid|dev)$)|^Jangada: option \/run\/secrets\/\S+ other ro$/,
   },
   {
     why: 'only root gets capabilities, with a warning',
     lines: /^\w+: status Cap(?:Eff|Amb):/,
     files: /^(?=.*^User=)(?=.*^AddCapability=)/ms,
   },
-  { why: 'a tmpfs starts empty, with a warning', lines: /^Podman: file \/home /, files: /^Tmpfs=\/home/m },
+  {
+    why: 'a tmpfs starts empty, with a warning',
+    lines: /^Podman: file \/home /,
+    files: /^Tmpfs=\/home/m,
+  },
   {
     why: 'a new volume belongs to root',
     lines: /^Podman: owner \S+ [1-9]\d*:\d+ 755$|^Jangada: owner \S+ 0:0 755$/,
     files: /^(?=.*^User=)(?=.*^(?:Volume|Mount)="?\w)/ms,
   },
-  { why: 'an empty word is passed on, with a warning', lines: /^\w+: arguments /, files: /^Exec=.* ""/m },
+  {
+    why: 'an empty word is passed on, with a warning',
+    lines: /^\w+: arguments /,
+    files: /^Exec=.* ""/m,
+  },
   {
     why: 'Podman adds an unknown user to /etc/passwd, with the working directory as its home',
     lines: /^\w+: variable HOME=/,

@@ -28,10 +28,16 @@ export function runnablePartOf(text: string): string {
   const networks = ['web', 'two']
   const replaced = section
     .replaceAll(/\\\s*\n\s*/g, '')
-    .replaceAll(/^(?:Image|Entrypoint|PublishPort|Pull|AddDevice|IP6?|SeccompProfile|AppArmor)=.*/gm, '')
+    .replaceAll(
+      /^(?:Image|Entrypoint|PublishPort|Pull|AddDevice|IP6?|SeccompProfile|AppArmor)=.*/gm,
+      '',
+    )
     // The conmon of conda-forge cannot write to the journal.
     .replaceAll(/^Log(?:Driver=journald|Opt=tag=).*/gm, '')
-    .replaceAll(/^(?:PodmanArgs=.*--(?:device|gpus|privileged)|Mount=.*type=bind|Network=container:|Secret=(?!.*target=)).*/gm, '')
+    .replaceAll(
+      /^(?:PodmanArgs=.*--(?:device|gpus|privileged)|Mount=.*type=bind|Network=container:|Secret=(?!.*target=)).*/gm,
+      '',
+    )
     .replaceAll(/^Volume=\/[^:\n]*:(?!\/(?:etc|dev|proc|sys|bin)\b)/gm, 'Volume=/srv/probe:')
     .replaceAll(/^Volume=\/(?!srv\/probe:).*:.*/gm, '')
     .replaceAll(/^EnvironmentFile=.*/gm, 'EnvironmentFile=/srv/probe/web.env')

@@ -48,7 +48,11 @@ const generateCommands = (group: string, texts: readonly string[]): readonly (st
 const isAccepted = (text: string): boolean =>
   parseContainerUnit('web@1.service', text, { isNew: true }).ok
 
-function compareCommands(t: Test, files: readonly UnitFile[], commands: readonly (string | null)[]) {
+function compareCommands(
+  t: Test,
+  files: readonly UnitFile[],
+  commands: readonly (string | null)[],
+) {
   const counts: Record<string, number> = {}
   for (const [at, { name, text }] of files.entries()) {
     const outcome = compareWithCommand('web@1.service', text, commands[at] ?? null)
@@ -60,7 +64,10 @@ function compareCommands(t: Test, files: readonly UnitFile[], commands: readonly
 }
 
 const generated = cases.map(({ key, form, text }) => ({ name: `${key}, ${form}`, text }))
-const commands = generateCommands('forms', generated.map(({ text }) => text))
+const commands = generateCommands(
+  'forms',
+  generated.map(({ text }) => text),
+)
 const publicFiles = (directory === undefined ? [] : globSync(`${directory}/**/*.container`))
   .toSorted()
   .map((name) => ({ name, text: readFileSync(name, 'utf8') }))
@@ -68,7 +75,8 @@ const publicFiles = (directory === undefined ? [] : globSync(`${directory}/**/*.
 await t.test('each key in each form gives the flags that the generator writes', async (t) => {
   compareCommands(t, generated, commands)
   const recorded: RecordedCommands = {}
-  for (const [at, { key, form }] of cases.entries()) (recorded[key] ??= {})[form] = commands[at] ?? null
+  for (const [at, { key, form }] of cases.entries())
+    (recorded[key] ??= {})[form] = commands[at] ?? null
   if (process.env['UPDATE_TESTDATA'] === '1')
     writeFileSync(recordedCommandsPath, `${JSON.stringify(recorded, undefined, 2)}\n`)
   t.same(recorded, JSON.parse(readFileSync(recordedCommandsPath, 'utf8')))
@@ -78,7 +86,14 @@ await t.test('public files give the flags that the generator writes', async (t) 
   const accepted = publicFiles.filter(({ text }) => isAccepted(text))
   t.comment(`${accepted.length} of ${publicFiles.length} files are accepted unchanged`)
   const parts = publicFiles.map(({ name, text }) => ({ name, text: acceptedPartOf(text) }))
-  compareCommands(t, parts, generateCommands('public', parts.map(({ text }) => text)))
+  compareCommands(
+    t,
+    parts,
+    generateCommands(
+      'public',
+      parts.map(({ text }) => text),
+    ),
+  )
 })
 
 /**
@@ -91,7 +106,8 @@ const leftOut = /^(?:AppArmor|SecurityLabel[FLT]|IP6|ReadOnly|IP, re|Entrypoint,
 function packOf(form: string): UnitFile {
   const packed = cases.filter((each, at) => {
     const command = commands[at] ?? ''
-    if (each.form !== form || command.includes('"') || leftOut.test(`${each.key}, ${form}`)) return false
+    if (each.form !== form || command.includes('"') || leftOut.test(`${each.key}, ${form}`))
+      return false
     return compareWithCommand('web@1.service', each.text, command).kind === 'same'
   })
   const lines = packed.map((each) => each.lines)
@@ -99,7 +115,10 @@ function packOf(form: string): UnitFile {
   return { name: `${packed.length} keys, ${form}`, text: fileOf(lines.join('\n')) }
 }
 
-const values = readFileSync(path.join(import.meta.dirname, '../../quadlet/testdata/values.txt'), 'utf8')
+const values = readFileSync(
+  path.join(import.meta.dirname, '../../quadlet/testdata/values.txt'),
+  'utf8',
+)
   .replaceAll(/^(?: {2}|#).*\n/gm, '')
   .split('----\n')
   .map((lines) => ({ name: lines.trim().replaceAll('\n', ' ').slice(0, 70), text: fileOf(lines) }))
@@ -108,13 +127,19 @@ const runs = [
   ...[...Object.keys(forms).map(packOf), ...values],
   ...publicFiles
     .filter((_, at) => at % Number(step) === 0)
-    .map(({ name, text }) => ({ name, text: acceptedPartOf(runnablePartOf(acceptedPartOf(text))) })),
+    .map(({ name, text }) => ({
+      name,
+      text: acceptedPartOf(runnablePartOf(acceptedPartOf(text))),
+    })),
 ].filter(({ name, text }) => isAccepted(text) && name.match(process.env['ONLY'] ?? ''))
 
 await t.test('a probe sees the same in both containers', async (t) => {
   const host = new Host(await startRack(t, { hosts: 1, cluster: {} }))
   await host.setUp(podman)
-  const services = generate('runs', runs.map(({ text }) => text))
+  const services = generate(
+    'runs',
+    runs.map(({ text }) => text),
+  )
   for (const [at, { name, text }] of runs.entries()) {
     const service = services[at]
     if (service === undefined) continue
@@ -129,7 +154,8 @@ await t.test('a probe sees the same in both containers', async (t) => {
     ]
     const failures = differences.filter((line) => /^\w+: failure /.test(line))
     const silent = (failures.length > 0 ? failures : differences).filter(
-      (line) => !intended.some(({ lines, files }) => lines.test(line) && files?.test(text) !== false),
+      (line) =>
+        !intended.some(({ lines, files }) => lines.test(line) && files?.test(text) !== false),
     )
     t.ok(silent.length === 0, name, { diagnostic: false })
     for (const line of silent) t.comment(line)

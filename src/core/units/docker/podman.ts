@@ -148,8 +148,13 @@ export function podmanWarnings({ config, hostConfig: { CapAdd = [] }, tmpfs }: D
   const needsRoot = CapAdd.some((name) => !/NET_BIND_SERVICE$/i.test(name))
   const warnings = tmpfs
     .filter(([path]) => !temporaryPaths.includes(path))
-    .map(([path]) => `--tmpfs: ${path} starts empty. By default, Podman copies the image's files into it`)
+    .map(
+      ([path]) =>
+        `--tmpfs: ${path} starts empty. By default, Podman copies the image's files into it`,
+    )
   if (needsRoot && !/^(?:0|root)(?::|$)/.test(config.User ?? 'root'))
-    warnings.push('--cap-add: Docker gives capabilities only to root. Podman would give them to User=')
+    warnings.push(
+      '--cap-add: Docker gives capabilities only to root. Podman would give them to User=',
+    )
   return warnings
 }
