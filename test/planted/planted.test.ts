@@ -5,7 +5,7 @@
 import t from 'tap'
 import { BugRunner, parsePlant, readPlants, runWithBug } from './plant.ts'
 
-const knownBugs = 21
+const knownBugs = 22
 
 t.setTimeout(600_000)
 

@@ -24,6 +24,8 @@ export interface OperationFacts {
   readonly report: StepReport | undefined
   /** The records of all volumes still name this operation. */
   readonly ownsVolumes: boolean
+  /** A unit has begun to use another volume beside them, which a move would leave behind. */
+  readonly hasNewVolume: boolean
   /** One of them says that its volume is missing. */
   readonly isDataMissing: boolean
   /** Since the commit, a volume was forgotten, imported or failed over. So the units may run without some old data. */
@@ -117,6 +119,7 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
   if (phase === 'installing' && operation.from === operation.to) return undefined
   if (operation.isCancelled === true) return interrupted('it was cancelled')
   if (facts.report?.error !== undefined) return facts.report.error
+  if (kind === 'move' && facts.hasNewVolume) return interrupted('another volume was added')
   const { from, to, nowMs } = facts
   const isUndrained = from?.status === 'ready' && (!from.drain || from.drain.volumes === 'none')
   if (kind === 'move' && operation.isAutomatic && isUndrained && phase !== 'installing')

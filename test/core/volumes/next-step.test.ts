@@ -19,6 +19,7 @@ const step = (changes: Partial<VolumeOperation>, facts: Partial<OperationFacts> 
       to: machine(b),
       report,
       ownsVolumes: true,
+      hasNewVolume: false,
       nowMs: nowMs + provenAfterMs,
     },
     ...{ isDataMissing: false, isSuperseded: false, hasTransientUser: false },
@@ -73,6 +74,7 @@ t.test(
     t.equal(why({ isCancelled: true }), 'it was cancelled')
     t.equal(why({}, { report: { ...report, error: { code: 'X', message: 'full' } } }), 'full')
     t.equal(why({}, { ownsVolumes: false }), 'a volume was forgotten')
+    t.equal(why({}, { hasNewVolume: true }), 'another volume was added')
     t.equal(why({ phase: 'copying' }, { from }), 'a is lost')
     t.equal(why({ phase: 'copying' }, { from, nowMs }), undefined, 'a short loss')
     t.equal(why({ phase: 'installing' }, { from }), undefined, 'the source is no longer needed')

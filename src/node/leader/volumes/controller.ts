@@ -186,6 +186,7 @@ export class VolumeController {
         (step) => step.operation === id && step.phase === phase,
       ),
       ownsVolumes: records.filter((record) => record.operation === id).length === volumes.length,
+      hasNewVolume: situation.records.some(({ name }) => !volumes.includes(name)),
       isDataMissing: records.some(({ state }) => state === 'missing'),
       isSuperseded:
         phase === 'starting' &&
