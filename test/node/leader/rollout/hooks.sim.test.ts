@@ -50,7 +50,10 @@ async function startShop(seed = 1) {
       if (cluster.machines.flatMap(backendsOn).includes(overlay?.address ?? ''))
         inTraffic.push(entry)
     }
-    engine.programOf = ({ Labels, Cmd }) => void note(Labels, Cmd)
+    engine.programOf = ({ Labels, Cmd }) => {
+      note(Labels, Cmd)
+      return undefined
+    }
     engine.onExec = ({ labels }, { command }) => note(labels, command)
   }
   const project = async () =>
