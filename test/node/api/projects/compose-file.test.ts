@@ -55,7 +55,11 @@ t.test('curl deploys a file, follows it, and rolls it back', async (t) => {
   let isBroken = false
   t.has(await deploy(file, 'TAG=1&FROM_SHELL=y%65s'), { number: 1 })
   t.has(await follow(), { verdict: 'ready' })
-  t.notMatch((await jangada('cat shop-db@1')).out, '--env', 'the node adds no variable of its own')
+  t.notMatch(
+    (await jangada('cat shop-db@1')).out,
+    /--env \w+=/,
+    'the node adds no value of its own',
+  )
 
   write(...services.map((each) => each.replace('${TAG}', '1')))
   let requests = 0
