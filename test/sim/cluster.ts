@@ -343,9 +343,11 @@ export class SimulatedCluster {
         timeline: this.timeline,
         log: (machine) => (level, message, fields) => {
           if (message === 'snapshot written') this.effects.count('snapshot written')
-          // A controller survives its bugs, and only logs them. The logs on a disk may fail without a bug.
-          if (level === 'error' && /^cannot (?!.* log$)/.test(message))
-            this.#failure ??= { reason: new Error(`${message} ${describeFields(fields)}`) }
+          // A controller survives its bugs, and only logs them. A failure of a disk or a peer has a code.
+          if (level === 'error' && /^cannot (?!.* log$)/.test(message)) {
+            const line = `${message} ${describeFields(fields)}`
+            if (!line.includes('JGD_')) this.failWith(new Error(line))
+          }
           if (level === 'debug' && !this.#isVerbose) return
           this.timeline.addLine(machine.name, `${level}: ${message} ${describeFields(fields)}`)
         },
