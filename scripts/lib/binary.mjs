@@ -48,14 +48,13 @@ export const daemonV8Flags = [
 
 /**
  * The code caches of the program's two bundles, each with the command that the build runs to fill it. entry.cjs chooses
- * one. The commands end in the same way on every computer, because /dev/null is neither a socket nor a directory.
+ * one. The commands fail in the same way on every computer, because /dev/null is neither a socket nor a directory.
  */
 const warmUpCommands = {
   quick: { 'quick.cache': ['ps', '--endpoint', 'unix:///dev/null'] },
   main: {
     // Most functions that this command calls are needed by every command.
     'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
-    'compose.cache': ['compose', '--file', '../../scripts/lib/warm-up.compose.yaml', 'config'],
     // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with
     // its larger cache.
     'daemon.cache': ['daemon', '--state-dir=/dev/null'],

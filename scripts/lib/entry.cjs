@@ -31,4 +31,4 @@ const quickCommands = 'QUICK_COMMANDS'.split(',')
 const [, , command] = process.argv
 if (process.argv.length === 3 && command === '--version') process.stdout.write('JANGADA_VERSION\n')
 else if (quickCommands.includes(command)) loadBundle('quick')
-else loadBundle('main', command === 'daemon' || command === 'compose' ? command : 'main')
+else loadBundle('main', command === 'daemon' ? 'daemon' : 'main')
