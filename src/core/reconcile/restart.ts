@@ -153,12 +153,8 @@ const mebibytesText = (bytes: number): string => `${Number((bytes / 2 ** 20).toF
 export function describeRunResult(result: RunResult): string {
   switch (result.kind) {
     case 'exited': {
-      const { hook, lastLine, ...exit } = result
-      if (hook !== undefined)
-        return hookFailureMessage(
-          hook,
-          describeRunResult(exit) + (lastLine ? `: "${lastLine}"` : ''),
-        )
+      const { hook, ...exit } = result
+      if (hook !== undefined) return hookFailureMessage(hook, describeRunResult(exit))
       const signal = signalOf(result.exitCode)
       if (result.outOfMemory !== undefined) return describeOutOfMemory(signal, result)
       return signal === undefined ? `exit code ${result.exitCode}` : `ended by signal ${signal}`

@@ -165,7 +165,7 @@ export type RunResult =
       readonly outOfMemory?: { readonly limitBytes: number | undefined }
       /** The exit code is that of this hook. */
       readonly hook?: string
-      /** Only for a post-start hook, whose output is not that of the container. */
+      /** Only for a post-start hook, whose output is not that of the container. It belongs in no event. */
       readonly lastLine?: string
     }
   /** The container was removed, but not by the agent. */
@@ -230,8 +230,10 @@ export interface UnitHistory {
         readonly atMs: number
         /** The engine may have ended the container; see `running`. Absent when the cause is known. */
         readonly engineWasDown?: true
-        /** The agent is still stopping the container, which is unhealthy or whose hook has failed.
-         `atMs` is set again when that is done. */
+        /**
+         * The agent is still stopping the container, which is unhealthy or whose hook has failed. `atMs` is set again
+         * when that is done.
+         */
         readonly isStopping?: true
       }
     | undefined

@@ -50,10 +50,9 @@ export class LastOutputLines {
     const lastResult = history?.lastRun?.result
     if (history === undefined || lastResult?.kind !== 'exited' || !isFailedRun(lastResult, false))
       return message
-    if (lastResult.lastLine !== undefined) return message
     const resultText = describeRunResult(lastResult)
     const line = message.startsWith(resultText)
-      ? this.#lastLineOf(unit, history.hash, lastResult.containerId)
+      ? (lastResult.lastLine ?? this.#lastLineOf(unit, history.hash, lastResult.containerId))
       : ''
     return line === '' ? message : `${resultText}: "${line}"${message.slice(resultText.length)}`
   }

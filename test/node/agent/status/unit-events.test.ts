@@ -149,3 +149,23 @@ t.test('a unit that failed permanently is reported once', async (t) => {
   await fixture.time.runFor(60_000)
   t.same(await kindsOf(fixture), ['unit.failed'])
 })
+
+t.test('the public event of a failed one-off container omits the output of its hook', async (t) => {
+  const fixture = new AgentFixture()
+  const unit = 'once.service'
+  const start = 'ExecStart=docker run --init --name once busybox:jangada sleep 100000'
+  const hook = 'ExecStartPost=docker exec once sh -c "echo private; exit 4"'
+  fixture.place(unit, [start, hook, '[X-Fleet]', 'WaitForAttach=true'])
+  fixture.engine.attach = () => Promise.resolve({} as never)
+  fixture.agent.start()
+  await fixture.time.runFor(5000)
+  const body = { unit, session: '0'.repeat(32), isDetached: true }
+  const client = fixture.agent.exec.run(body, new AbortController().signal)
+  await fixture.time.runUntilSettled(client.next(), 60_000)
+  await client.return(undefined)
+  await fixture.untilState(unit, 'failed/failed')
+  await fixture.time.runFor(1000)
+  t.match(fixture.state(unit)?.message, /private/)
+  const event = (await fixture.events()).find(({ kind }) => kind === 'unit.failed')
+  t.match(event?.message, /hook 1 .*exit code 4$/)
+})
