@@ -5,7 +5,7 @@
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { hookName } from '../../base/units/hooks.ts'
-import { isPastHooks, type Ownership, preStartOf } from './labels.ts'
+import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
 import {
   hookRetryMsMin,
   isFailedHook,
@@ -337,11 +337,6 @@ function exitedByItself(
   if (engineInstance === reportedBy) return true
   if (lastRun?.result.kind === 'exited' && lastRun.result.containerId === id) return true
   return reported?.containerId === id && ['inactive', 'failed'].includes(reported.active)
-}
-
-function isDoneHook(container: OwnedContainer): boolean {
-  const hook = preStartOf(container)
-  return hook !== undefined && (container.exitCode === 0 || hook.ignoreFailure)
 }
 
 /**

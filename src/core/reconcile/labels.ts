@@ -257,6 +257,15 @@ export function preStartOf({ name }: { readonly name: string }) {
   return number ? { index: Number(number) - 1, ignoreFailure: optional !== undefined } : undefined
 }
 
+/** Whether a container that has exited is a pre-start hook after which the start goes on. */
+export function isDoneHook(container: {
+  readonly name: string
+  readonly exitCode?: number | undefined
+}): boolean {
+  const hook = preStartOf(container)
+  return hook !== undefined && (container.exitCode === 0 || hook.ignoreFailure)
+}
+
 /** The name of a container that may start while the container of the previous unit file is still running. */
 export const nameWithHash = (name: string, hash: string): string => `${name}.h${hash.slice(0, 8)}`
 

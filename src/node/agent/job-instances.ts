@@ -18,7 +18,7 @@ import { cutText } from '../../base/text/text.ts'
 import type { EndedInstances, InstanceReport } from '../../core/jobs/results.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { hasExited, isRunning } from '../../core/reconcile/history.ts'
-import { ownerOf } from '../../core/reconcile/labels.ts'
+import { isDoneHook, ownerOf } from '../../core/reconcile/labels.ts'
 import {
   describeRunResult,
   finalStateDelayMs,
@@ -189,7 +189,8 @@ export class JobInstances {
     if (containers === undefined) return { ended }
     const undecided = containers.filter(hasExited).flatMap((container) => {
       const owner = ownerOf(container)
-      if (owner === undefined || this.#activities.get(owner.hash)?.hasEnded === true) return []
+      if (owner === undefined || isDoneHook(container)) return []
+      if (this.#activities.get(owner.hash)?.hasEnded === true) return []
       return histories.get(owner.unit)?.stoppedOnPurpose.includes(container.id) ? [] : owner.hash
     })
     return { ended, undecided }

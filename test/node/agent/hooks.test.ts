@@ -1,5 +1,6 @@
 /** Hooks on one machine. `test/node/leader/rollout/hooks.sim.test.ts` has them in a cluster. */
 import t from 'tap'
+import { instanceFile } from '../../../src/core/units/sections/job-instance.ts'
 import { AgentFixture } from './fixture.ts'
 
 t.setTimeout(300_000)
@@ -127,4 +128,13 @@ t.test('the old container stays while the image of a new hook cannot be pulled',
   machine.place(unit, [main, preStart('true', 'mistyped:1')], { hash: 'hash-2' })
   await machine.until('it is blocked', () => machine.state(unit)?.isUpdateBlocked === true)
   t.same([ran, machine.engine.running.length], [['100000'], 1])
+})
+
+t.test('a job instance whose pre-start hook is done counts as running', async (t) => {
+  const instance = { job: 'j', id: '1', attempt: 1, isBatch: false, timeoutMs: undefined }
+  const file = instanceFile(preStart('true'), { ...instance, rows: [{ row: 1, values: {} }] })
+  const { machine } = start([file])
+  await machine.untilState(unit, 'active/running')
+  const answer = await machine.time.runUntilSettled(machine.agent.listEndedInstances(), 1000)
+  t.same(answer, { ended: [], undecided: [] }, 'so the leader may stop it')
 })
