@@ -1,4 +1,5 @@
 /** `pre_start`, `post_start` and `pre_stop`. They become the hooks of the unit file (`core/units/hooks.ts`). */
+import { isImageReference } from '../units/docker/run.ts'
 import { instanceLabel } from '../units/hooks.ts'
 import { lookupAt } from './load.ts'
 import type { HookPlan, ServiceContext } from './plan.ts'
@@ -35,7 +36,8 @@ function readHook({ project, plan }: ServiceContext, key: HookPlan['key'], hook:
   const isShared = isPreStart && hook.get('per_replica').boolean() !== true
   hook.rejectOtherKeys()
   if (!isPreStart && command.length === 0) hook.error('"command" is missing')
-  if (image?.startsWith('-')) hook.error(`"${image}" is not the name of an image`)
+  if (image !== undefined && !isImageReference(image))
+    hook.error(`"${image}" is not the name of an image`)
   const runsOnce = isShared && plan.replicas !== 'global'
   if (runsOnce) flags.push('--label', `${instanceLabel}=1`)
   else if (isShared)

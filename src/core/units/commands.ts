@@ -1,11 +1,12 @@
 /**
  * Parses the `Exec…=` lines of a container unit. `ExecStart=` is one `docker run` command. The other lines are Docker
- * commands for the unit's own container or for an image, or hooks (`hooks.ts`). They are parsed here, so that the machines need no shell and
- * no Docker client. Any other command is left out with a warning, provided that nothing depends on it. A command that
- * cannot be left out is refused here, and the unit has to run as a host unit, under the machine's systemd.
+ * commands for the unit's own container or for an image, or hooks (`hooks.ts`). They are parsed here, so that the
+ * machines need no shell and no Docker client. Any other command is left out with a warning, provided that nothing
+ * depends on it. A command that cannot be left out is refused here, and the unit has to run as a host unit, under the
+ * machine's systemd.
  */
 import { parseNetworkCreate } from './docker/network-create.ts'
-import { isImageReference } from './docker/run.ts'
+import { imageProblems } from './docker/run.ts'
 import { splitOnce, parseInteger } from './docker-values.ts'
 import { readHook } from './hooks.ts'
 import {
@@ -300,7 +301,11 @@ function hookOf(
   // A hook has no input, and does not depend on the failure of another command.
   if (subcommand !== expected || command.joinedBy?.startsWith('|')) return undefined
   const isOwnName = (word: UnexpandedText) => !isKnown || expandValue(word, resolver) === name
-  return readHook(expected, dockerWords(command)?.slice(1) ?? [], isOwnName)
+  const hook = readHook(expected, dockerWords(command)?.slice(1) ?? [], isOwnName)
+  // The word in the place of the image may be a variable that holds more flags.
+  return hook?.image && imageProblems(expandValue(hook.image, resolver)).length > 0
+    ? undefined
+    : hook
 }
 
 /** A Docker command that becomes no step. */
@@ -391,11 +396,8 @@ function readPull(
   const images = unexpandedWords.filter((_, at) => !(rest[at] as string).startsWith('-'))
   const image = images[0]
   if (image === undefined || images.length > 1) return 'docker pull: expected one image'
-  const text = rest[unexpandedWords.indexOf(image)] as string
-  if (!text.includes(unknownValue) && !isImageReference(text)) {
-    return `docker pull: ${JSON.stringify(text)} is not a valid image name`
-  }
-  return { kind: 'pull', image }
+  const [problem] = imageProblems(rest[unexpandedWords.indexOf(image)])
+  return problem === undefined ? { kind: 'pull', image } : `docker pull: ${problem}`
 }
 
 /** The flags of `docker kill`, `rm` and `stop`, with and without a value. */

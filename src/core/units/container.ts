@@ -9,21 +9,15 @@ import { fileBudget, wordBudget } from './syntax/budget.ts'
 import type { Budget } from './syntax/budget.ts'
 import { expandRunWords } from './docker/empty-variables.ts'
 import { parseEnvironmentFile } from './syntax/environment.ts'
-import { expandHook, hookSteps } from './hooks.ts'
+import { expandHooks } from './hooks.ts'
 import { redactValues } from './redaction.ts'
 import type { FileRead } from './docker/draft.ts'
-import { parseDockerRun } from './docker/run.ts'
+import { imageProblems, parseDockerRun } from './docker/run.ts'
 import type { RunLine } from './docker/run.ts'
 import { problemsMax } from './syntax/options.ts'
 import { replaceFlagWithKey } from './sections/quadlet.ts'
 import { stopRule } from './sections/service.ts'
-import type {
-  ExpansionResult,
-  MachineFacts,
-  UnitProblem,
-  ContainerUnitSpec,
-  Step,
-} from './types.ts'
+import type { ExpansionResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
 import { expandValue, placeholderReason } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
@@ -82,12 +76,16 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
     variable: variableLookup(variables, machine.budget),
     read,
   })
+  const { preStart, postStart, preStop } = expandHooks(unit, resolver)
   const refusalReason = machine.budget.refusalReason ?? filesBudget.refusalReason
   if (refusalReason !== undefined)
     return { kind: 'problem', problems: problemsOf(unit, [refusalReason]) }
   const sensitive = possiblePasswords(unit, variables, fromFiles)
-  if (!result.ok) {
-    const reasons = result.reasons.map((reason) => redactValues(reason, sensitive))
+  const badImages = preStart.flatMap(({ image }) => imageProblems(image))
+  if (!result.ok || badImages.length > 0) {
+    const reasons = (result.ok ? badImages : result.reasons).map((each) =>
+      redactValues(each, sensitive),
+    )
     return { kind: 'problem', problems: problemsOf(unit, reasons) }
   }
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
@@ -99,29 +97,12 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
     // All values are known by now, so the placeholder character for unknown values must have come from a file.
     return { kind: 'problem', problems: problemsOf(unit, [placeholderReason]) }
   }
+  const stop = stopRule(unit, container.StopTimeout && container.StopTimeout * 1000)
   return {
-    kind: 'ready',
-    container,
-    ...lifecycleOf(unit, container.StopTimeout, resolver),
-    pullPolicy,
-    pulls: pullsBeforeStart(unit, resolver),
-    secrets,
-    blobMounts,
-    sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
-  }
-}
-
-/** The time limit of pre-stop hooks with `TimeoutStopSec=infinity`. A hook must not block a drain for good. */
-const preStopMsMax = 3_600_000
-
-function lifecycleOf(unit: PlannedUnit, stopSeconds: number | undefined, resolver: Resolver) {
-  const hooksOf = (phase: Step['phase']) =>
-    hookSteps(unit, phase).map((step) => expandHook(step, resolver))
-  const preStop = { hooks: hooksOf('stop'), limitMs: unit.timeoutStopMs ?? preStopMsMax }
-  const stop = stopRule(unit, stopSeconds === undefined ? undefined : stopSeconds * 1000)
-  return {
-    ...{ preStart: hooksOf('start-pre'), postStart: hooksOf('start-post') },
+    ...{ kind: 'ready', container, preStart, postStart, pullPolicy, secrets, blobMounts },
     stop: preStop.hooks.length > 0 ? { ...stop, preStop } : stop,
+    pulls: pullsBeforeStart(unit, resolver),
+    sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
   }
 }
 

@@ -65,34 +65,42 @@ function withValue(word: UnexpandedText): UnexpandedText {
   return /^\w+$/.test(name) ? [{ kind: 'text', text: `${name}=` }, value] : word
 }
 
-/** The hooks of one phase that a unit runs, in order. Pre-stop hooks end at the line that stops the container. */
-export function hookSteps(
-  { steps, instance }: { readonly steps: readonly Step[]; readonly instance?: string },
-  phase: Step['phase'],
-): readonly (HookAction & Pick<Step, 'ignoreFailure'>)[] {
-  const own = steps.filter((each) => each.phase === phase)
-  const stopAt = own.findIndex(({ action }) => action.kind === 'stop' || action.kind === 'remove')
-  return (phase === 'stop' && stopAt >= 0 ? own.slice(0, stopAt) : own).flatMap(
-    ({ action, ignoreFailure }) =>
-      action.kind === 'hook' && (action.instance ?? instance) === instance
-        ? { ...action, ignoreFailure }
-        : [],
-  )
+interface Unit {
+  readonly steps: readonly Step[]
+  readonly instance?: string
+  readonly timeoutStopMs: number | undefined
 }
 
-export const hasStartHooks = ({ steps }: { readonly steps: readonly Step[] }): boolean =>
+/** The time limit of pre-stop hooks with `TimeoutStopSec=infinity`. A hook must not block a drain for good. */
+const preStopMsMax = 3_600_000
+
+/** The hooks that a unit runs, in order. Pre-stop hooks end at the line that stops the container. */
+export function expandHooks({ steps, instance, timeoutStopMs }: Unit, resolver: Resolver) {
+  const stopAt = steps.findIndex(
+    ({ phase, action }) => phase === 'stop' && (action.kind === 'stop' || action.kind === 'remove'),
+  )
+  const hooksOf = (wanted: Step['phase'], among = steps): readonly Hook[] =>
+    among.flatMap(({ phase, action, ignoreFailure }) =>
+      phase === wanted && action.kind === 'hook' && (action.instance ?? instance) === instance
+        ? expandHook(action, ignoreFailure, resolver)
+        : [],
+    )
+  const hooks = hooksOf('stop', stopAt < 0 ? steps : steps.slice(0, stopAt))
+  const preStop = { hooks, limitMs: timeoutStopMs ?? preStopMsMax }
+  return { preStart: hooksOf('start-pre'), postStart: hooksOf('start-post'), preStop }
+}
+
+export const hasStartHooks = ({ steps }: Pick<Unit, 'steps'>): boolean =>
   steps.some(({ phase, action }) => action.kind === 'hook' && phase !== 'stop')
 
-export const expandHook = (
-  step: ReturnType<typeof hookSteps>[number],
-  resolver: Resolver,
-): Hook => ({
+const expandHook = (step: HookAction, ignoreFailure: boolean, resolver: Resolver): Hook => ({
   ...(step.image && { image: expandValue(step.image, resolver) }),
   command: expandWords(step.command, resolver),
   variables: step.variables.map((each) => expandValue(each, resolver)),
   user: step.user && expandValue(step.user, resolver),
   directory: step.directory && expandValue(step.directory, resolver),
-  ...{ isPrivileged: step.isPrivileged, ignoreFailure: step.ignoreFailure },
+  isPrivileged: step.isPrivileged,
+  ignoreFailure,
 })
 
 /** As in Docker Compose, a hook gets neither the limits nor the confinement of the unit: it may have to run `chown`. */

@@ -285,6 +285,7 @@ export class ActionRunner {
     if (running) {
       if (address !== undefined) await addresses.waitUntilWithdrawn(address, abort)
       abort.throwIfAborted()
+      // A Compose file's `stop_grace_period: 0s` is 1 ms here, because 0 means no limit in a unit file.
       if (stop.preStop !== undefined && stop.preStop.limitMs > 1) {
         const target = { unit, containerId: id, signal: abort }
         const failure = await runHooks(this.#options, target, 'pre-stop', stop.preStop)

@@ -34,6 +34,7 @@ t.test('a hook that cannot run as written gets an error or a warning', async (t)
     ['post_start: [{user: a}]', { errors: [/post_start: "command" is missing/] }],
     ['pre_stop: [{command: a, image: b}]', { errors: [/pre_stop.image: /] }],
     ['pre_start: [{image: --privileged}]', { errors: [/not the name of an image/] }],
+    ['pre_start: [{image: "tools:"}]', { errors: [/not the name of an image/] }],
     ['pre_stop: [{command: a}], stop_grace_period: 0s', { warnings: [/pre_stop: .* no effect/] }],
     ['pre_start: [{command: a}], deploy: {mode: global}', { warnings: [/on every machine/] }],
     ['pre_start: [{command: a}], x-schedule: "@daily"', { warnings: [/runs no hooks/] }],

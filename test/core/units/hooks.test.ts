@@ -33,6 +33,23 @@ t.test('the values of a hook are expanded on the machine', async (t) => {
   )
 })
 
+t.test(
+  'a hook that the machine cannot expand as written keeps the unit from starting',
+  async (t) => {
+    for (const [line, file, reason] of [
+      [
+        'ExecStartPre=docker run --volumes-from web ${A} true',
+        'A=',
+        /"" is not a valid image name/,
+      ],
+      ['ExecStop=docker exec web save $A', `A=${'x '.repeat(5000)}`, /at most 4096 words/],
+    ] as const) {
+      const spec = specOf(withService('EnvironmentFile=/e', line))
+      t.match(expandContainer(spec, { '/e': file }), { kind: 'problem', problems: [{ reason }] })
+    }
+  },
+)
+
 t.test('any other "docker exec" or "docker run" needs systemd', async (t) => {
   for (const line of [
     'ExecStartPost=docker exec other true',
@@ -44,6 +61,8 @@ t.test('any other "docker exec" or "docker run" needs systemd', async (t) => {
     'ExecStartPre=docker exec web true',
     'ExecStopPost=docker exec web true',
     'ExecStartPre=docker run --rm busybox true',
+    'ExecStartPre=docker run --volumes-from web Not/An/Image true',
+    'Environment="FLAGS=-v /a:/a"\nExecStartPre=docker run --volumes-from web $FLAGS busybox true',
     'ExecStartPre=docker run --volumes-from web --volumes-from other busybox true',
     'ExecStartPre=docker run --volumes-from web -v /srv:/srv busybox true',
     'ExecStartPre=docker run --volumes-from web --label a=b busybox true',

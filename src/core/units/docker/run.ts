@@ -144,7 +144,7 @@ const linkedContainers = ({
 ]
 
 /** An image that depends on the machine is not refused. */
-function imageProblems(image: string | undefined): readonly string[] {
+export function imageProblems(image: string | undefined): readonly string[] {
   if (image === undefined) return ['the image is missing']
   if (image.includes(unknownValue) || isImageReference(image)) return []
   return [`${JSON.stringify(image)} is not a valid image name`]
