@@ -6,6 +6,7 @@
  */
 import { promisify } from 'node:util'
 import { gzip, zstdDecompress } from 'node:zlib'
+import { once } from '../base/collections/memoize.ts'
 import { assertPresent } from '../base/assert.ts'
 import { fromUtf8 } from '../base/encoding/bytes.ts'
 import type { StaticFile, StaticFiles } from '../ports/files/static-files.ts'
@@ -44,9 +45,4 @@ export async function readDocumentation(page: string): Promise<string> {
   if (!isBinary()) return fromUtf8(embeddedAsset(`docs/${page}.md`))
   const file = embeddedStaticFiles().find('docs', `${page}.md`)
   return fromUtf8(await assertPresent(file, 'a page of the documentation').plain())
-}
-
-function once<T>(compute: () => Promise<T>): () => Promise<T> {
-  let result: Promise<T> | undefined
-  return () => (result ??= compute())
 }

@@ -1,4 +1,4 @@
-/** Caches the results of pure functions. */
+/** Caches the results of functions. */
 
 /**
  * Calls `compute` only once for each object, and keeps the result for as long as the object lives. Neither the object
@@ -15,4 +15,10 @@ export function memoize<Input extends object, Result>(
     results.set(input, result)
     return result
   }
+}
+
+/** Calls `start` at the first call only. Later calls get the same promise. */
+export function once<T>(start: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T> | undefined
+  return () => (result ??= start())
 }

@@ -1,7 +1,7 @@
 /** Describes revisions so that they can be compared. A deployed service gets the keys of Compose, one in each line. */
 
 /** For the flags of `docker run` and the keys of the unit file. Other flags only lose their dashes. */
-export const composeKeys: Readonly<Record<string, string>> = {
+const composeKeys: Readonly<Record<string, string>> = {
   env: 'environment',
   label: 'labels',
   publish: 'ports',
@@ -41,6 +41,9 @@ export const composeKeys: Readonly<Record<string, string>> = {
   UpdateOrder: 'deploy.update_config.order',
   UpdateFailureAction: 'deploy.update_config.failure_action',
 }
+
+export const composeKeyOf = (name: string): string | undefined =>
+  Object.hasOwn(composeKeys, name) ? composeKeys[name] : undefined
 
 /** Lines that say nothing about the settings of a service. */
 const boilerplate =
@@ -103,7 +106,7 @@ function describeLine(line: string): readonly string[] {
   const [, key, value = 'true'] =
     /^ {2}--([^\s=]+)(?:[ =](.*))? \\$/.exec(line) ?? /^(\w+)=(.*)$/.exec(line) ?? []
   if (key !== undefined) {
-    const name = Object.hasOwn(composeKeys, key) ? composeKeys[key] : undefined
+    const name = composeKeyOf(key)
     const text = value
       .replace(/^\S+docker (?:network create|exec) /, '')
       .replace(/^"(.*)"$/, unescape)

@@ -65,11 +65,7 @@ const longForm =
 const withLabels = forKeys({ labels: toMapping })
 const deviceRequests = forItems(forKeys({ options: toMapping }))
 const resources = forKeys({ reservations: forKeys({ devices: deviceRequests }) })
-
-const toHooks: Normalizer = (value) =>
-  value.kind === 'list'
-    ? { ...value, items: value.items.map(forKeys({ environment: toMapping })) }
-    : value
+const hooks = forItems(forKeys({ environment: toMapping }))
 
 export const normalize = forKeys({
   services: forKeys({
@@ -88,7 +84,7 @@ export const normalize = forKeys({
       label_file: toList,
       labels: toMapping,
       networks: toMapping,
-      ...{ pre_start: toHooks, post_start: toHooks, pre_stop: toHooks },
+      ...{ pre_start: hooks, post_start: hooks, pre_stop: hooks },
       sysctls: toMapping,
       tmpfs: toList,
     }),

@@ -2,6 +2,7 @@
  * The volume controller. It takes each operation through its phases (`core/volumes/next-step.ts`), begins the operations
  * that policies and drains ask for, and chooses the standbys of each set.
  */
+import { once } from '../../../base/collections/memoize.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
@@ -375,8 +376,3 @@ const refusals: readonly ErrorCode[] = [
   'JGD_VOLUME_UNAVAILABLE',
   'JGD_FAILOVER_REFUSED',
 ]
-
-function once<T>(read: () => Promise<T>): () => Promise<T> {
-  let result: Promise<T> | undefined
-  return () => (result ??= read())
-}
