@@ -1,7 +1,7 @@
 /** Compares systemd with our agent: which exits cause a restart, and which count as failures. */
 import { isFailedRun, shouldRestart } from '../../src/core/reconcile/restart.ts'
 import type { RunResult } from '../../src/core/reconcile/types.ts'
-import type { RestartPolicy } from '../../src/core/units/types.ts'
+import type { RestartPolicy } from '../../src/base/units/lifecycle.ts'
 import { runSystemd } from '../support/systemd.ts'
 
 const policies: readonly RestartPolicy[] = [

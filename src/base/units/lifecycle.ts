@@ -1,4 +1,19 @@
-/** Hooks are commands that run before a unit's container starts, after it has started, or before it stops. */
+/** When a unit's container starts again, how it stops, and the hooks that run around its start and stop. */
+
+export type RestartPolicy =
+  'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'
+
+/** How the agent stops a container: it sends the signals `before`, then `signal`, and SIGKILL after `graceMs`. */
+export interface StopRule {
+  /** These run before the first signal, unless the container has never completed its start. */
+  readonly preStop?: StopHooks
+  /** Signals that are sent first, without waiting for their effect. */
+  readonly before: readonly string[]
+  /** Undefined means the container's own stop signal (from `--stop-signal` or the image, or else SIGTERM). */
+  readonly signal: string | undefined
+  /** Undefined means no time limit (`TimeoutStopSec=infinity`). */
+  readonly graceMs: number | undefined
+}
 
 /** A command with its `docker exec` or `docker run` flags. */
 export interface Hook {

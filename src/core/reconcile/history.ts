@@ -4,7 +4,7 @@
  */
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { hookName } from '../../base/units/hooks.ts'
+import { hookName } from '../../base/units/lifecycle.ts'
 import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
 import {
   hookRetryMsMin,
@@ -44,6 +44,10 @@ export interface UnitView {
   /** See `findDoneHooks`. */
   readonly doneHooks?: readonly OwnedContainer[]
 }
+
+/** Whether a running container may get traffic. */
+export const isReady = (container: ObservedContainer): boolean =>
+  isPastHooks(container) && (container.health?.status ?? 'healthy') === 'healthy'
 
 export const hasExited = ({ state }: ObservedContainer): boolean =>
   state === 'exited' || state === 'dead'

@@ -4,11 +4,10 @@
  */
 import { memoize } from '../../base/collections/memoize.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
-import type { StopHooks } from '../../base/units/hooks.ts'
+import type { StopHooks, StopRule } from '../../base/units/lifecycle.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Attachment } from '../../base/network/overlay.ts'
-import type { StopRule } from './types.ts'
 import { fnv1a } from '../../base/encoding/fnv.ts'
 import { containerNameOf } from '../../base/units/container-name.ts'
 

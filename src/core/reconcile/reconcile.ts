@@ -19,6 +19,7 @@
  */
 import type { UnitName } from '../../base/ids.ts'
 import * as unitStates from './unit-states.ts'
+import type { StopRule } from '../../base/units/lifecycle.ts'
 import {
   findInactiveBoundUnit,
   type LocalUnits,
@@ -55,7 +56,6 @@ import type {
   DesiredUnit,
   ReconcileInput,
   ReconcileResult,
-  StopRule,
   UnitState,
   UnitHistory,
   UnitRules,

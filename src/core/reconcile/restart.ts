@@ -7,8 +7,12 @@
  * (`core/placement/constraints/crash-loop.ts`).
  */
 import { assertNever } from '../../base/assert.ts'
-import { hookFailureMessage, isHookFailureMessage } from '../../base/units/hooks.ts'
-import type { RestartPolicy, RunResult, UnitRules } from './types.ts'
+import {
+  hookFailureMessage,
+  isHookFailureMessage,
+  type RestartPolicy,
+} from '../../base/units/lifecycle.ts'
+import type { RunResult, UnitRules } from './types.ts'
 
 /** A run of at least this length resets the delay. The value is systemd's StartLimitIntervalSec. */
 export const steadyRunMs = 10_000

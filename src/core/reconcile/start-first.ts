@@ -3,12 +3,12 @@
  * healthy and has run for `UpdateDelay=`. If that never happens, the old container never stops.
  */
 import { exposedPortsMax } from '../../base/protocols/docker-api.ts'
-import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
-import { isPastHooks, nameWithHash } from './labels.ts'
+import { isReady, isRunning, type OwnedContainer, type UnitView } from './history.ts'
+import { nameWithHash } from './labels.ts'
 import type { ContainerAddress, UnitRules } from './types.ts'
 
-const isServing = ({ name, state, health }: OwnedContainer): boolean =>
-  state === 'running' && isPastHooks({ name }) && (health?.status ?? 'healthy') === 'healthy'
+const isServing = (container: OwnedContainer): boolean =>
+  container.state === 'running' && isReady(container)
 
 const hasHashInName = (container: OwnedContainer | undefined): boolean =>
   container?.name.includes(nameWithHash('', container.owner.hash)) === true
@@ -48,19 +48,16 @@ export function addressesOf(
 ): readonly ContainerAddress[] {
   const oldContainer = servingOldContainer(view, rules)
   return keptContainers(view).flatMap((container) => {
-    const isReady = oldContainer === undefined ? isServing(container) : container === oldContainer
+    const serves = oldContainer === undefined ? isServing(container) : container === oldContainer
     const address = container.owner.overlay?.address
     const ports = container.exposedPorts?.slice(0, exposedPortsMax)
     const containerId = container.id.slice(0, 12)
-    return address === undefined ? [] : { address, containerId, isReady, ...(ports && { ports }) }
+    return address === undefined
+      ? []
+      : { address, containerId, isReady: serves, ...(ports && { ports }) }
   })
 }
 
 /** The start time of the unit's healthy container. Infinity if there is none, even if the unit has completed. */
-export function healthyContainerStartMs({ current, history }: UnitView): number {
-  const isHealthy =
-    current !== undefined &&
-    isPastHooks(current) &&
-    (current.health?.status ?? 'healthy') === 'healthy'
-  return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
-}
+export const healthyContainerStartMs = ({ current, history }: UnitView): number =>
+  current !== undefined && isReady(current) ? (history?.running?.sinceMs ?? Infinity) : Infinity

@@ -2,24 +2,9 @@
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
 import type { Generation, UnitName } from '../../base/ids.ts'
-import type { StopHooks } from '../../base/units/hooks.ts'
+import type { RestartPolicy, StopRule } from '../../base/units/lifecycle.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
-
-export type RestartPolicy =
-  'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'
-
-/** How to stop a container: send the signals `before`, then `signal`, then SIGKILL after `graceMs`. */
-export interface StopRule {
-  /** These run before the first signal, unless the container has never completed its start. */
-  readonly preStop?: StopHooks
-  /** Signals to send first, without waiting for their effect. */
-  readonly before: readonly string[]
-  /** Undefined means the container's own stop signal. */
-  readonly signal: string | undefined
-  /** Undefined means no time limit. */
-  readonly graceMs: number | undefined
-}
 
 /** The settings of a unit file that decide when the container starts and restarts. */
 export interface UnitRules {

@@ -3,7 +3,13 @@
  * `waiting` while the unit prepares to start.
  */
 import { resultLostSubState } from '../../base/units/jobs.ts'
-import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
+import {
+  chooseCurrentContainer,
+  type OwnedContainer,
+  isReady,
+  isRunning,
+  type UnitView,
+} from './history.ts'
 import {
   describeFailedCheck,
   describeRunResult,
@@ -14,7 +20,7 @@ import {
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
 import { isRegistryDigest } from '../../base/units/image-digests.ts'
 import { isPoolingMessage } from '../../base/units/waiting-messages.ts'
-import { hookName } from '../../base/units/hooks.ts'
+import { hookName } from '../../base/units/lifecycle.ts'
 import { isPastHooks, preStartOf, registryDigestLabel } from './labels.ts'
 
 /**
@@ -44,9 +50,10 @@ function oldContainerFields(
   view: UnitView,
 ): ReturnType<typeof containerFields> & Pick<UnitState, 'isNotReady'> {
   const container = view.containers.find(isRunning)
-  const isHealthy = (container?.health?.status ?? 'healthy') === 'healthy'
-  const isReady = isHealthy && (container === undefined || isPastHooks(container))
-  return { ...containerFields(container), ...(!isReady && { isNotReady: true }) }
+  return {
+    ...containerFields(container),
+    ...(container && !isReady(container) && { isNotReady: true }),
+  }
 }
 
 const newest = (view: UnitView): OwnedContainer | undefined =>

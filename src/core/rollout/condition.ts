@@ -1,5 +1,5 @@
 /** Judges one replica from its placements and from what their agents report. */
-import { isHookFailureMessage } from '../../base/units/hooks.ts'
+import { isHookFailureMessage } from '../../base/units/lifecycle.ts'
 import { lockedVolumeMessage } from '../../base/units/waiting-messages.ts'
 import type { CrashRecord, FinalStateRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Copy } from './types.ts'

@@ -5,7 +5,7 @@
  * hook privileged.
  */
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
-import type { Hook } from '../../base/units/hooks.ts'
+import type { Hook } from '../../base/units/lifecycle.ts'
 import { expandValue, expandWords, formatUnexpanded, type Resolver } from './syntax/words.ts'
 import type { HookAction, Step, UnexpandedText } from './types.ts'
 

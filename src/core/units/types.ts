@@ -4,7 +4,7 @@ import type { BlobMount } from '../../base/units/blobs.ts'
 import type { ContainerSpec, NetworkSpec } from '../../base/units/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import type { Hook, StopHooks } from '../../base/units/hooks.ts'
+import type { Hook, RestartPolicy, StopRule } from '../../base/units/lifecycle.ts'
 import type { JobInstance } from '../../base/units/jobs.ts'
 import type {
   PlacementRules,
@@ -17,7 +17,7 @@ import type { SecretUse } from './secret-uses.ts'
 import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { type VolumePolicy } from '../../base/units/volume-policy.ts'
 
-/** One `name=value` line. Continued lines are joined, with a space for each backslash and newline. */
+/** One `name=value` line. Continued lines are joined. */
 export interface UnitOption {
   readonly section: string
   readonly name: string
@@ -91,9 +91,6 @@ export interface EnvironmentFile {
   readonly optional: boolean
 }
 
-export type RestartPolicy =
-  'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'
-
 export type KillMode = 'control-group' | 'mixed' | 'process' | 'none'
 
 export type PullPolicy = 'always' | 'missing' | 'never'
@@ -130,21 +127,6 @@ export interface HookAction {
   readonly isPrivileged: boolean
   /** Only this instance of the template runs the hook. */
   readonly instance?: string | undefined
-}
-
-/**
- * How the agent stops a container: it sends the signals in `before`, then `signal`, and SIGKILL after the
- * grace period.
- */
-export interface StopRule {
-  /** These run before the first signal. */
-  readonly preStop?: StopHooks
-  /** Signals that are sent first, without waiting for their effect. */
-  readonly before: readonly string[]
-  /** Undefined means the container's own stop signal (from `--stop-signal` or the image, or else SIGTERM). */
-  readonly signal: string | undefined
-  /** Undefined means no time limit (`TimeoutStopSec=infinity`). */
-  readonly graceMs: number | undefined
 }
 
 /**

@@ -5,14 +5,8 @@
 import { assert, assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { hookName } from '../../base/units/hooks.ts'
-import type {
-  Action,
-  ContainerToRemove,
-  HookFailure,
-  StopRule,
-  Work,
-} from '../../core/reconcile/types.ts'
+import { hookName, type StopRule } from '../../base/units/lifecycle.ts'
+import type { Action, ContainerToRemove, HookFailure, Work } from '../../core/reconcile/types.ts'
 import { redactValues } from '../../core/units/redaction.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'

@@ -1,7 +1,7 @@
 /** Runs post-start and pre-stop hooks, which are commands in a unit's container. */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
-import { type Hook, hookName, type StopHooks } from '../../base/units/hooks.ts'
+import { type Hook, hookName, type StopHooks } from '../../base/units/lifecycle.ts'
 import type { HookFailure } from '../../core/reconcile/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/engine/containers.ts'

@@ -50,62 +50,38 @@ export async function containerForStart(
   start: Extract<Action, { kind: 'start' }>,
 ): Promise<ReadyContainer> {
   const ready = await resolveContainer(context, spec)
-  const linked = withSharedNamespaces(withLinks(ready, context.engineContainerName), context)
-  const container = withVolumesFrom({ ...ready, container: linked }, context)
+  const container = withEngineNames(ready, context)
   return { ...ready, container: withAgentValues({ ...ready, container }, context, spec, start) }
 }
 
 /**
- * Replaces the container names in links. Unit files use their own names for containers, but the engine knows
- * the containers by the names that the agent gave them.
+ * Replaces the names in `--link`, `--volumes-from` and `container:NAME`. Unit files use their own names for containers,
+ * but the engine knows the containers by the names that the agent gave them.
  */
-function withLinks(
+function withEngineNames(
   { container, sensitiveValues }: ReadyContainer,
-  engineContainerName: ContainerContext['engineContainerName'],
+  { engineContainerName }: ContainerContext,
 ): ContainerSpec {
-  const { Links } = container.HostConfig ?? {}
-  if (Links === undefined) return container
-  const links = Links.map((link) => {
+  const resolve = (name: string, setting: string): string => {
+    const engineName = engineContainerName(name)
+    if (engineName !== undefined) return engineName
+    const reason = `${setting}: no unit on this machine runs a container named ${name}`
+    throw new JangadaError('JGD_UNIT_UNSUPPORTED', redactValues(reason, sensitiveValues))
+  }
+  if (container.HostConfig === undefined) return container
+  const host = { ...container.HostConfig }
+  host.Links &&= host.Links.map((link) => {
     const [name = '', alias = name] = link.split(':')
-    const engineName = engineContainerName(name)
-    if (engineName !== undefined) return `${engineName}:${alias}`
-    const reason = `--link ${link}: no unit on this machine runs a container named ${name}`
-    throw new JangadaError('JGD_UNIT_UNSUPPORTED', redactValues(reason, sensitiveValues))
+    return `${resolve(name, `--link ${link}`)}:${alias}`
   })
-  return { ...container, HostConfig: { ...container.HostConfig, Links: links } }
-}
-
-/** Replaces the names in `--volumes-from`, as `withLinks` does in links. */
-function withVolumesFrom(
-  { container, sensitiveValues }: ReadyContainer,
-  { engineContainerName }: ContainerContext,
-): ContainerSpec {
-  const VolumesFrom = container.HostConfig?.VolumesFrom?.map((source) => {
-    const [name = '', ...mode] = source.split(':')
-    const engineName = engineContainerName(name)
-    if (engineName !== undefined) return [engineName, ...mode].join(':')
-    const reason = `--volumes-from ${source}: no unit on this machine runs a container named ${name}`
-    throw new JangadaError('JGD_UNIT_UNSUPPORTED', redactValues(reason, sensitiveValues))
-  })
-  if (VolumesFrom === undefined) return container
-  return { ...container, HostConfig: { ...container.HostConfig, VolumesFrom } }
-}
-
-/** Replaces the names in `container:NAME`, as `withLinks` does in links. */
-function withSharedNamespaces(
-  container: ContainerSpec,
-  { engineContainerName }: ContainerContext,
-): ContainerSpec {
-  const modes = (['NetworkMode', 'PidMode', 'IpcMode'] as const).flatMap((field) => {
-    const name = containerInMode(container.HostConfig?.[field])
-    if (name === undefined) return []
-    const engineName = engineContainerName(name)
-    if (engineName !== undefined) return [[field, `container:${engineName}`] as const]
-    const reason = `no unit on this machine runs a container named ${name}`
-    throw new JangadaError('JGD_UNIT_UNSUPPORTED', reason)
-  })
-  if (modes.length === 0) return container
-  return { ...container, HostConfig: { ...container.HostConfig, ...Object.fromEntries(modes) } }
+  host.VolumesFrom &&= host.VolumesFrom.map((source) =>
+    source.replace(/^[^:]*/, (name) => resolve(name, `--volumes-from ${source}`)),
+  )
+  for (const field of ['NetworkMode', 'PidMode', 'IpcMode'] as const) {
+    const name = containerInMode(host[field])
+    if (name !== undefined) host[field] = `container:${resolve(name, `container:${name}`)}`
+  }
+  return { ...container, HostConfig: host }
 }
 
 /** Rejects with JGD_UNIT_UNSUPPORTED when the unit cannot start on this machine. The message lists the reasons. */

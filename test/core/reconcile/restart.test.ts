@@ -2,7 +2,8 @@
 import t from 'tap'
 import type { UnitName } from '../../../src/base/ids.ts'
 import { isFailedRun, restartDelayMs, shouldRestart } from '../../../src/core/reconcile/restart.ts'
-import type { RestartPolicy, RunResult } from '../../../src/core/reconcile/types.ts'
+import type { RestartPolicy } from '../../../src/base/units/lifecycle.ts'
+import type { RunResult } from '../../../src/core/reconcile/types.ts'
 import { summarize, TestMachine } from './helpers.ts'
 
 const exitedWith = (exitCode: number): RunResult => ({ kind: 'exited', containerId: 'x', exitCode })

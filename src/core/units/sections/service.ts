@@ -1,6 +1,7 @@
 /**
  * The values of `[Unit]` and `[Service]` that are not commands. Sources: systemd.unit(5), systemd.service(5).
  */
+import type { RestartPolicy, StopRule } from '../../../base/units/lifecycle.ts'
 import { parseInteger } from '../docker-values.ts'
 import { isVariableName } from '../syntax/environment.ts'
 import { parseUnitName, unitTypeOf } from '../names.ts'
@@ -13,9 +14,7 @@ import type {
   KillMode,
   LocatedOption,
   ParsedUnitName,
-  RestartPolicy,
   StartLimit,
-  StopRule,
   UnexpandedText,
   ContainerUnitSpec,
 } from '../types.ts'

@@ -2,7 +2,7 @@
 import { readableImageName } from '../../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { hookFailureMessage, hookName } from '../../../base/units/hooks.ts'
+import { hookFailureMessage, hookName } from '../../../base/units/lifecycle.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
   engineNameOf,

@@ -26,7 +26,8 @@ const eventEveryMs = 600_000
  */
 const newContainerMs = 60_000
 
-export type UnitEvent = NewEvent & Pick<EventRecord, 'unit' | 'machine'>
+type Subject = Pick<EventRecord, 'unit' | 'machine'>
+export type UnitEvent = NewEvent & Subject
 
 export class UnitEvents {
   readonly #machineName: string
@@ -67,7 +68,7 @@ export class UnitEvents {
 
   /** The event after the kernel killed a process of the unit's container. It is emitted once per container. */
   outOfMemory(
-    { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
+    { unit, machine }: Subject,
     containerId: string,
     limitBytes: number | undefined,
     nowMs: number,
@@ -75,14 +76,7 @@ export class UnitEvents {
     if (this.#outOfMemory.get(unit) === containerId) return []
     this.#outOfMemory.set(unit, containerId)
     const message = `${unit} ran out of memory on ${this.#machineName}: one of its processes was ${outOfMemoryText(limitBytes)}`
-    const event = {
-      kind: 'unit.out-of-memory',
-      severity: 'warning',
-      message,
-      unit,
-      machine,
-    } as const
-    return this.#unlessRecent(event, nowMs)
+    return this.#event('unit.out-of-memory', { unit, machine }, message, nowMs)
   }
 
   /**
@@ -101,24 +95,16 @@ export class UnitEvents {
     const message =
       `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
       `Next: name the volume with -v NAME:${path}${keepsVolumes ? ', or under "volumes" in the Compose file' : ''}`
-    const event = {
-      kind: 'unit.anonymous-volume',
-      severity: 'warning',
-      message,
-      unit,
-      machine,
-    } as const
-    return this.#unlessRecent(event, now.monotonicMs)
+    return this.#event('unit.anonymous-volume', { unit, machine }, message, now.monotonicMs)
   }
 
   preStopFailed(
-    subject: Pick<UnitStateRecord, 'unit' | 'machine'>,
+    subject: Subject,
     { hook, exitCode }: HookFailure,
     nowMs: number,
   ): readonly UnitEvent[] {
     const message = `the ${hook} of ${subject.unit} failed on ${this.#machineName} with exit code ${exitCode}, and the container is stopped anyway. The node's log has the output`
-    const event = { kind: 'unit.hook-failed', severity: 'warning', message, ...subject } as const
-    return this.#unlessRecent(event, nowMs)
+    return this.#event('unit.hook-failed', subject, message, nowMs)
   }
 
   /** Forgets all units except `units`. */
@@ -142,14 +128,7 @@ export class UnitEvents {
       return []
     this.#withoutImage.add(unit)
     const message = `${this.#machineName} could not pull the image of ${unit}, and tries again. For the reason, run "jangada status ${unit}"`
-    const event = {
-      kind: 'unit.image-pull-failed',
-      severity: 'warning',
-      message,
-      unit,
-      machine,
-    } as const
-    return this.#unlessRecent(event, nowMs)
+    return this.#event('unit.image-pull-failed', { unit, machine }, message, nowMs)
   }
 
   /**
@@ -163,8 +142,7 @@ export class UnitEvents {
   ): readonly UnitEvent[] {
     if (before === undefined || before.active === 'failed' || active !== 'failed') return []
     const message = `${unit} failed on ${this.#machineName} and does not start again. For the reason, run "jangada status ${unit}"`
-    const event = { kind: 'unit.failed', severity: 'warning', message, unit, machine } as const
-    return this.#unlessRecent(event, nowMs)
+    return this.#event('unit.failed', { unit, machine }, message, nowMs)
   }
 
   /** `compose run` usually destroys its unit at once, so the event cannot point the user to `jangada status`. */
@@ -194,28 +172,28 @@ export class UnitEvents {
           ? `is replaced. For its output, run "jangada logs --previous ${unit}"`
           : `keeps running${limit}. For the output, run "jangada status ${unit}"`
       const message = `${unit} is unhealthy on ${this.#machineName}: its health check fails, and its container ${effect}`
-      return this.#unlessRecent(
-        { kind: 'unit.unhealthy', severity: 'warning', message, ...subject },
-        nowMs,
-      )
+      return this.#event('unit.unhealthy', subject, message, nowMs)
     }
     if (health === 'healthy' && before?.health === 'unhealthy') {
       const message = `${unit} is healthy again on ${this.#machineName}`
-      return this.#unlessRecent(
-        { kind: 'unit.healthy', severity: 'info', message, ...subject },
-        nowMs,
-      )
+      return this.#event('unit.healthy', subject, message, nowMs)
     }
     return []
   }
 
-  #unlessRecent(event: UnitEvent, nowMs: number): readonly UnitEvent[] {
+  /** Returns nothing if the unit has had an event of this kind recently. */
+  #event(
+    kind: UnitEvent['kind'],
+    subject: Subject,
+    message: string,
+    nowMs: number,
+  ): readonly UnitEvent[] {
     for (const [key, atMs] of this.#reportedAtMs) {
       if (nowMs - atMs >= eventEveryMs) this.#reportedAtMs.delete(key)
     }
-    const key = `${event.kind} ${event.unit}`
+    const key = `${kind} ${subject.unit}`
     if (this.#reportedAtMs.has(key)) return []
     this.#reportedAtMs.set(key, nowMs)
-    return [event]
+    return [{ kind, severity: kind === 'unit.healthy' ? 'info' : 'warning', message, ...subject }]
   }
 }
