@@ -22,17 +22,20 @@ const without =
     return found === undefined ? [value] : notInDocker(found)
   }
 
-export const podmanValues: Readonly<Record<string, Translate>> = {
+/** Podman splits the values of these flags at commas. */
+const listFlag =
+  /^(?:add-host|cap-\w+|device-cgroup-rule|dns(?:-\w+)?|expose|group-add|network-alias|publish|sysctl|ulimit)$/
+
+const translations: Readonly<Record<string, Translate>> = {
   'add-host': (value) => {
     const [names, address = ''] = splitOnce(value, ':')
     return names.split(';').map((name) => `${name}:${address}`)
   },
-  'cap-add': (value) => value.split(','),
-  'cap-drop': (value) => value.split(','),
   device: (value) =>
     value.startsWith('-')
       ? 'a device cannot be optional: without the -, the unit is placed on a machine that has it'
       : [value],
+  dns: without(/^none$/),
   entrypoint: (value, { config }) => {
     const list = value.startsWith('[') ? jsonList(value) : [value]
     if (list === undefined) return 'expected a program, or a JSON list of strings'
@@ -64,20 +67,31 @@ export const podmanValues: Readonly<Record<string, Translate>> = {
     const target = fields.find((field) => /^(?:target|dst|dest|destination)=/.test(field)) ?? ''
     const options = fields
       .filter((field) => field !== target && field !== 'type=tmpfs')
-      .map((field) => field.replace(/^tmpfs-/, '').replace(/^(?:ro|readonly)(?:=true)?$/, 'ro'))
+      .map((field) => field.replace(/^tmpfs-|=true$/, '').replace(/^readonly$/, 'ro'))
     return addTmpfs(`${splitOnce(target, '=')[1] ?? ''}:${options.join()}`, draft)
   },
   network: (value) => {
     const [name, options] = splitOnce(value, ':')
     if (/^(?:pasta|slirp4netns|ns)$/.test(name)) return notInDocker(`network mode ${name}`)
     if (name === 'container') return [value]
-    if (options !== undefined) return [`name=${name},${options}`]
-    return name.split(',').map((each) => each.replace(/^(?:podman|private)$/, 'bridge'))
+    const names = name.split(',').map((each) => each.replace(/^(?:podman|private)$/, 'bridge'))
+    return options === undefined ? names : [`name=${names.join()},${options}`]
   },
   pull: without(/^newer$/),
   tmpfs: addTmpfs,
   userns: without(/^(?!host$)[^:]+/),
   volume: without(/(?<=:.*[:,])(?:U|O|idmap|(?:no)?(?:exec|suid|dev)|r?bind|copy|subpath)\b/),
+}
+
+/** Like `Translate`, for any flag. */
+export function translatePodmanValue(
+  flag: string,
+  ...[value, draft, context]: Parameters<Translate>
+): ReturnType<Translate> {
+  const results = (listFlag.test(flag) ? value.split(',') : [value]).map(
+    (each) => translations[flag]?.(each, draft, context) ?? [each],
+  )
+  return results.find((each) => typeof each === 'string') ?? results.flat()
 }
 
 const mountWithoutPodman = without(/(?<=,|^)(?:U|z|Z|chown|idmap|relabel|rw|subpath|dest)\b/)

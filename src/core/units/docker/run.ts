@@ -14,7 +14,7 @@ import type { Needs } from '../../../base/units/resources.ts'
 import { longFlag, shortFlag } from './flags.ts'
 import type { Apply, DockerFlag } from './flag-kinds.ts'
 import { newDraft, type Draft, type RunContext } from './draft.ts'
-import { addPodmanDefaults, podmanValues, podmanWarnings } from './podman.ts'
+import { addPodmanDefaults, podmanWarnings, translatePodmanValue } from './podman.ts'
 import { containerInMode, isUserDefinedNetwork, setMount, toRecord } from './setters.ts'
 import { unknownPath, writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
@@ -312,8 +312,8 @@ class FlagReader {
 
   /** Returns the reasons for refusing the value. */
   #apply(name: string, apply: Apply, value: string): readonly string[] {
-    const translate = this.#context.isPodman === true ? podmanValues[name] : undefined
-    const values = translate?.(value, this.draft, this.#context) ?? [value]
+    const isPodman = this.#context.isPodman === true
+    const values = isPodman ? translatePodmanValue(name, value, this.draft, this.#context) : [value]
     if (typeof values === 'string') return [values]
     return values.flatMap((each) => apply(this.draft, each, this.#context) ?? [])
   }
