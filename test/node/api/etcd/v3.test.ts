@@ -125,6 +125,14 @@ t.test('long binary keys are deleted in batches whose events fit into a frame', 
   t.equal(store.revision - before, 3)
 })
 
+t.test('a page may begin after the longest key', async (t) => {
+  const node = await listeningNode(t)
+  const longest = 'a'.repeat(maxKeyLength)
+  for (const key of [longest, 'b']) node.store.put({ kind: 'put', key, value: utf8('') })
+  const page = { key: base64(`${longest}\0`), range_end: base64('c') }
+  t.match(await post(node.etcd, 'kv/range', page), { count: '1', kvs: [{ key: base64('b') }] })
+})
+
 t.test('the version and the probes are those of a recent etcd 3.4', async (t) => {
   const { etcd } = await listeningNode(t)
   t.match(await post(etcd, 'maintenance/status', {}), { version: '3.4.31' })

@@ -1,5 +1,6 @@
 /** Converts between etcd's keys and ranges, and those of the store. */
 import { fromLatin1, toLatin1 } from '../../../../base/encoding/bytes.ts'
+import { prefixEnd } from '../../../../core/records/record.ts'
 import {
   afterAllKeys,
   type KeyValue,
@@ -23,9 +24,11 @@ export function selectionOf(request: {
   readonly key: Uint8Array
   readonly rangeEnd: Uint8Array
 }): Selection {
-  const key = keyOf(request.key)
   const { rangeEnd } = request
-  if (rangeEnd.length === 0) return { key }
+  if (rangeEnd.length === 0) return { key: keyOf(request.key) }
+  // A client begins a page at the last key plus NUL. After the longest key, the next one has a greater last byte.
+  const start = keyOf(request.key.subarray(0, maxKeyLength))
+  const key = request.key.length > maxKeyLength ? prefixEnd(start) : start
   // Further bytes cannot change how the end compares with a key.
   const end = toLatin1(rangeEnd.subarray(0, maxKeyLength + 1))
   return { key, rangeEnd: end === '\0' ? afterAllKeys : end }
