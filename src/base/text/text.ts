@@ -5,7 +5,7 @@ export const listedNamesMax = 5
 
 /** Returns at most `charactersMax` characters of `text`. A final `…` shows that characters are missing. */
 export const cutText = (text: string, charactersMax: number): string =>
-  text.length <= charactersMax ? text : `${text.slice(0, charactersMax - 1)}…`
+  text.length <= charactersMax ? text : `${text.slice(0, charactersMax - 1).toWellFormed()}…`
 
 /** Returns `a, b`, or `a, b, c, d, e and 12 more`. */
 export function listNames(names: readonly string[], separator = ', '): string {

@@ -50,7 +50,7 @@ t.test(
 
 t.test('each format fits into the size limit, and counts the alerts that it omits', async (t) => {
   for (const count of [1, 2, 8, 256]) {
-    for (const text of ['a', 'a'.repeat(255), '€'.repeat(2000), '<\u001b'.repeat(2000)]) {
+    for (const text of ['a', 'a'.repeat(255), '€😀'.repeat(2000), '<\u001b'.repeat(2000)]) {
       const problem = { summary: text, description: `Next: ${text}`, unit: 'u'.repeat(255) }
       const alerts = Array.from({ length: count }, (_, at) =>
         alertOf(machineLost, { ...problem, subject: String(at).padEnd(255) }, 0),
@@ -61,6 +61,7 @@ t.test('each format fits into the size limit, and counts the alerts that it omit
       const bodies = [webhook, ...texts].map((body) => JSON.stringify(body))
       const sizes = bodies.map((body) => Buffer.byteLength(body))
       t.ok(Math.max(...sizes) <= defaultNotificationBytes, `${count} alerts: ${sizes.join()} bytes`)
+      t.notMatch(bodies.join(), /\\ud83d/, 'no character is cut in half')
       t.ok(webhook.alerts.length > 0)
       t.equal(webhook.alerts.length + webhook.truncatedAlerts, count)
       if (count < 256) continue
