@@ -158,6 +158,11 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   const [, written = '', operator, value = ''] =
     /^\s*([^\s=!]+)\s*(==|!=)\s*(.*?)\s*$/.exec(field.text() ?? '') ?? []
   const [key, label] = [written.toLowerCase(), labelPattern.exec(written)?.[1]]
+  const replace = (earlier = value): string => {
+    if (!isSameValue(value, earlier))
+      field.warn(`${value} replaces ${earlier} of an earlier constraint. Swarm would require both`)
+    return value
+  }
   if (operator === undefined) field.error('expected a constraint such as node.labels.disk == ssd')
   else if (value === '') field.error(`the value after ${operator} is missing. Is a variable empty?`)
   else if (key === 'node.role')
@@ -165,11 +170,11 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   else if (key === 'node.platform.os' && isSameValue(value, 'linux') === (operator === '==')) return
   else if (key === 'node.hostname' || key === 'node.id') {
     if (operator === '!=') plan.excluded.machines.push(value)
-    else plan.machine = value
+    else plan.machine = replace(plan.machine)
   } else if (/["\\=]/.test(`${key}${value}`))
     field.error('write the label and its value without quotes, backslashes and "="')
   else if (label !== undefined && operator === '!=') plan.excluded.labels.push([label, value])
-  else if (label !== undefined) plan.labels.set(label, value)
+  else if (label !== undefined) plan.labels.set(label, replace(plan.labels.get(label)))
   else
     field.error(
       `${written} is not supported: use node.labels.NAME, and set it with "jangada machine label"`,

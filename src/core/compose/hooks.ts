@@ -20,7 +20,19 @@ export function readHooks(context: ServiceContext): void {
   })
 }
 
-function readHook({ project, plan }: ServiceContext, key: HookPlan['key'], hook: Field): HookPlan {
+/** Undefined means the image of the service. A built image does not have the name that the file gives it. */
+function readHookImage({ root, service }: ServiceContext, field: Field): string | undefined {
+  const image = field.nonEmpty.text()
+  if (image === undefined || image === service.get('image').text()) return undefined
+  for (const [name, other] of root.get('services').entries()) {
+    if (other.get('build').isSet && other.get('image').text() === image)
+      field.warn(`${image} is pulled. A hook cannot use the image that ${name} builds`)
+  }
+  return image
+}
+
+function readHook(context: ServiceContext, key: HookPlan['key'], hook: Field): HookPlan {
+  const { project, plan } = context
   const command = wordsOf(hook.get('command'))
   const flags = hook.get('privileged').boolean() === true ? ['--privileged'] : []
   for (const [flag, name] of Object.entries({ '--user': 'user', '--workdir': 'working_dir' })) {
@@ -32,7 +44,7 @@ function readHook({ project, plan }: ServiceContext, key: HookPlan['key'], hook:
     if (value !== undefined) flags.push('--env', `${name}=${value}`)
   }
   const isPreStart = key === 'pre_start'
-  const image = isPreStart ? hook.get('image').text() || undefined : undefined
+  const image = isPreStart ? readHookImage(context, hook.get('image')) : undefined
   const isShared = isPreStart && hook.get('per_replica').boolean() !== true
   hook.rejectOtherKeys()
   if (!isPreStart && command.length === 0) hook.error('"command" is missing')

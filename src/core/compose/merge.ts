@@ -93,7 +93,7 @@ export const normalize = forKeys({
   volumes: forKeys({ '*': withLabels }),
 }) as (root: Mapping) => Mapping
 
-/** An override replaces these lists as a whole. Other lists are concatenated. */
+/** An override replaces these lists as a whole. Other lists get the items that they lack. */
 const replacedPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
 /** An override replaces this list too, but a subnet that is in both lists is merged with its earlier settings. */
 const subnetsPath = /^\/networks\/[^/]*\/ipam\/config$/
@@ -127,9 +127,17 @@ function merge(base: Value, override: Value, path: string): Value {
   if (subnetsPath.test(path))
     return { ...override, items: mergeSubnets(base.items, override.items, path) }
   if (targetListPath.test(path)) return { ...base, items: [...base.items, ...override.items] }
-  const texts = new Set(base.items.map(textOf))
-  const added = override.items.filter((item) => item.kind !== 'scalar' || !texts.has(textOf(item)))
+  const seen = new Set(base.items.map(contentOf))
+  const added = override.items.filter((item) => seen.size < seen.add(contentOf(item)).size)
   return { ...base, items: [...base.items, ...added] }
+}
+
+/** Equal for two values that differ only in their location and in the order of their keys. */
+function contentOf(value: Value): string {
+  if (value.kind === 'scalar') return JSON.stringify(value.text)
+  if (value.kind === 'list') return `[${value.items.map(contentOf).join()}]`
+  const entries = [...value.entries].map(([key, each]) => JSON.stringify(key) + contentOf(each))
+  return `{${entries.toSorted().join()}}`
 }
 
 function mergeSubnets(base: readonly Value[], override: readonly Value[], path: string): Value[] {

@@ -418,8 +418,8 @@ function addConfigOrSecret(
   const { name, isExternal } = declaredName(project.name, key, declared)
   const content = contentOf(context, declared, isExternal)
   refuseTemplates(project.computer, declared.get('template_driver'), content)
-  const hasOwnAccess = content?.kind === 'path' && !isWrittenForSwarm(context.root)
-  const access = written ?? (hasOwnAccess ? accessOfFile(project, content.path) : defaultAccess)
+  const own = content?.kind === 'path' ? project.computer.accessOf(content.path) : defaultAccess
+  const access = chooseAccess(written, own, isWrittenForSwarm(context.root))
   const origin = `${project.name} config ${key}`
   const options = joinFields([
     `target=${target}`,
@@ -450,22 +450,29 @@ function addConfigOrSecret(
 
 const defaultAccess: FileAccess = { mode: 0o444, uid: 0, gid: 0 }
 
-function writtenAccessOf(item: Field): FileAccess | undefined {
-  if (!item.isMapping) return undefined
+type WrittenAccess = { readonly [key in keyof FileAccess]?: number | undefined }
+
+function writtenAccessOf(item: Field): WrittenAccess {
+  if (!item.isMapping) return {}
   const [uid, gid] = [item.get('uid').count(), item.get('gid').count()]
   const mode = item.get('mode').mode()
   item.rejectOtherKeys()
-  if ((uid ?? gid ?? mode) === undefined) return undefined
-  return { mode: (mode ?? defaultAccess.mode) & 0o777, uid: uid ?? 0, gid: gid ?? 0 }
+  return { uid, gid, mode }
 }
 
 /**
- * Docker Compose mounts the file itself. If everybody may read it, its owner and its write bits make no difference on a
- * read-only mount. They are left out, so that the service does not restart when another user deploys it.
+ * Docker Compose mounts the file itself, and Swarm ignores its permissions. If everybody may read it, its owner and its
+ * write bits make no difference on a read-only mount. They are left out, so that the service does not restart when
+ * another user deploys it. A script always stays executable, unless it has a `mode`.
  */
-function accessOfFile({ computer }: LoadedProject, path: string): FileAccess {
-  const own = computer.accessOf(path)
-  return own.mode & 0o004 ? { ...defaultAccess, mode: own.mode & 0o555 } : own
+function chooseAccess(written: WrittenAccess, own: FileAccess, isSwarm: boolean): FileAccess {
+  const { uid, gid, mode } = written
+  if ((uid ?? gid ?? mode) === undefined && !isSwarm && !(own.mode & 0o004)) return own
+  return {
+    mode: (mode ?? (own.mode & 0o111 ? 0o555 : 0o444)) & 0o777,
+    uid: uid ?? 0,
+    gid: gid ?? 0,
+  }
 }
 
 type Content = { kind: 'path'; path: string } | { kind: 'text'; text: string }

@@ -183,9 +183,12 @@ const isPlacedBySwarmRole = (service: Field): boolean =>
  * in the overlay, so a proxy would not find the service.
  */
 function unlistedService(root: Field, name: string, service: Field): Obstacle | undefined {
-  const field = [service.get('labels'), service.get('deploy').get('labels')].find(
-    ({ isSet }) => isSet,
-  )
+  const labels = [
+    service.get('labels'),
+    service.get('label_file'),
+    service.get('deploy').get('labels'),
+  ]
+  const field = labels.find(({ isSet }) => isSet)
   if (field === undefined || joinsOverlay(root, service)) return undefined
   return {
     field,

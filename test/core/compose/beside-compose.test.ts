@@ -53,7 +53,10 @@ t.test('a config or a secret keeps the permissions of its file', async (t) => {
     [0o600, 'one', '', 'uid=1000,gid=50,mode=0600'],
     [0o640, '{source: one, target: /a}', '', 'uid=1000,gid=50,mode=0640'],
     [0o600, '{source: one, uid: "7"}', '', 'uid=7,gid=0,mode=0444'],
-    // Swarm ignores the permissions of the file.
+    [0o700, '{source: one, uid: "7"}', '', 'uid=7,gid=0,mode=0555'],
+    [0o755, '{source: one, mode: 0440}', '', 'uid=0,gid=0,mode=0440'],
+    // Swarm ignores the permissions of the file. But Docker Compose runs stack files too, so a script stays executable.
+    [0o755, 'one', 'deploy: {mode: global}', 'uid=0,gid=0,mode=0555'],
     [0o600, 'one', 'deploy: {mode: global}', 'uid=0,gid=0,mode=0444'],
   ] as const) {
     const { secrets, blobMounts } = composeWeb(
@@ -64,6 +67,17 @@ t.test('a config or a secret keeps the permissions of its file', async (t) => {
     t.match(secrets[0]?.options, expected)
     t.has(blobMounts[0]?.source, { access: { mode: Number.parseInt(expected.slice(-4), 8) } })
   }
+})
+
+t.test('an item that an override repeats counts once, so a hook does not run twice', async (t) => {
+  const hooks = '[{command: c}, {user: u, command: a}, {command: c}]'
+  const { service } = composeWeb('post_start: [{command: a, user: u}, {command: b}]', {
+    files: { 'compose.override.yaml': `services: {web: {post_start: ${hooks}}}` },
+  })
+  t.same(
+    service().hooks?.flatMap(({ command }) => command),
+    ['a', 'b', 'c'],
+  )
 })
 
 t.test('a volume hides a secret with the same target', async (t) => {

@@ -129,6 +129,17 @@ t.test(
   },
 )
 
+t.test('a warning says that a constraint replaces one that it contradicts', async (t) => {
+  for (const [constraints, count] of [
+    ['node.labels.a == b, node.labels.a == c', 1],
+    ['node.hostname == b, node.hostname == c', 1],
+    ['node.labels.a == b, node.labels.a == B, node.labels.c == d, node.hostname == e', 0],
+  ] as const) {
+    const keys = `restart: always, deploy: {placement: {constraints: [${constraints}]}}`
+    t.equal(composeWeb(keys).warnings.length, count, constraints)
+  }
+})
+
 t.test('on one machine, only one replica runs if the service publishes a fixed port', (t) => {
   const [fixed, any] = [
     composeWeb('scale: 3, ports: ["80:80"]', { spread: false }),

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { partsOfProject } from '../../../src/core/compose/describe.ts'
 import { isPrivilegedService } from '../../../src/core/compose/project.ts'
-import { composeWeb } from './helpers.ts'
+import { compose, composeWeb } from './helpers.ts'
 
 const hookLines = (file: string): readonly string[] =>
   file.split('\n').filter((line) => /docker (?:exec|run --rm)|^DependsOn/.test(line))
@@ -27,6 +27,17 @@ t.test('hooks become lines of the unit file, with all their keys', async (t) => 
     partsOfProject({ services, images: [] }).get('web'),
     /pre_start: tools\npost_start: .*\npre_stop: /,
   )
+})
+
+t.test('a hook that names a built image gets that image, or a warning', async (t) => {
+  const { unitFile, warnings } = compose(
+    `services:
+      web: {image: app, build: ., pull_policy: build, pre_start: [{image: app}, {image: tools}]}
+      other: {image: tools, build: ., pull_policy: build}`,
+    { files: { Dockerfile: '' } },
+  )
+  t.match(hookLines(unitFile()), [/ image-to-be-built$/, / tools$/])
+  t.match(warnings, { length: 1, 0: /pre_start.image: tools is pulled/ })
 })
 
 t.test('a hook that cannot run as written gets an error or a warning', async (t) => {

@@ -144,10 +144,12 @@ t.test('a stack whose proxy would miss containers stays on one machine', async (
   const socket = 'volumes: ["/var/run/docker.sock:/var/run/docker.sock"]'
   const planOf = (services: string) =>
     compose(`services: {${services}}\nnetworks: {h: {external: true, name: host}}`)
-  const vpn = planOf(
-    `web: {image: traefik, ${socket}, scale: 2}, app: {image: a, network_mode: host, labels: [a]}`,
-  )
-  t.match(joinLines(vpn.warnings), /one machine, because a proxy could not find app/)
+  for (const labels of ['labels: [a]', 'label_file: a']) {
+    const vpn = planOf(
+      `web: {image: traefik, ${socket}, scale: 2}, app: {image: a, network_mode: host, ${labels}}`,
+    )
+    t.match(joinLines(vpn.warnings), /one machine, because a proxy could not find app/)
+  }
   const relayed = planOf(`web: {image: a/docker-socket-proxy, ${socket}, deploy: {mode: global}}`)
   t.notOk(relayed.plan.isSpread)
   const onHost = planOf(`web: {image: traefik, ${socket}, networks: [h], deploy: {mode: global}}`)
