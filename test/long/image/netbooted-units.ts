@@ -41,12 +41,14 @@ const machine = await until(rack.clock, { what: 'the machine is ready', ...wait 
   return machines.find(({ name, status }) => status === 'ready' && name !== host)
 })
 
-async function startOnMachine(name: string, command: string, rules = ''): Promise<void> {
+async function start(name: string, command: string, rules: string): Promise<void> {
   const file = path.join(rack.spec.stateDir, `${name}.service`)
-  const placement = `[X-Fleet]\nMachineID=${machine.id}\n${rules}\n`
-  await writeFile(file, `[Service]\nExecStart=${command}\n${placement}`)
-  await jangada(rack, host, 'start', '--no-block', file)
+  await writeFile(file, `[Service]\nExecStart=${command}\n[X-Fleet]\n${rules}\n`)
+  await jangada(rack, host, 'start', '--no-block', '--replace', file)
 }
+
+const startOnMachine = (name: string, command: string, rules = ''): Promise<void> =>
+  start(name, command, `MachineID=${machine.id}\n${rules}`)
 
 const onMachine = (command: string): string[] => [
   ...['ssh', '-q', '-i', key, '-o', 'StrictHostKeyChecking=no', '-o', 'BatchMode=yes'],
@@ -110,10 +112,12 @@ await t.test('a volume with copies is on its own partition, and reaches its stan
   const script = 'echo written >/data/file; exec sleep 300000'
   const command = `/usr/bin/docker run --init -v copied:/data ${image} sh -c "${script}"`
   await startOnMachine('copied', command, 'VolumeCopies=2')
-  const pool = '/var/lib/docker/jangada/pool'
-  const device = onMachine(`df --output=source,fstype ${pool}/trees/*/data/copied/file`)
+  const device = onMachine('df --output=source,fstype /var/lib/docker/volumes/copied/_data')
   t.match(await waitForOutput(device, /btrfs/), /vda4/)
-  await waitForOutput(['sh', '-c', `cat ${pool}/snapshots/*/*/copied/file`], /^written$/m)
+  // A standby must be a machine on which the unit may run.
+  await start('copied', command, 'VolumeCopies=2')
+  const copy = '/var/lib/docker/jangada/pool/snapshots/*/*/copied/file'
+  await waitForOutput(['sh', '-c', `cat ${copy}`], /^written$/m)
   t.match(await rack.sh(host, onMachine('restic version && command -v ssh'), wait), /bin\/ssh/)
 })
 
