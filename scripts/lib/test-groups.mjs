@@ -14,6 +14,7 @@ const cores = 2
  */
 const regressionsOfTheApi = [
   'test/regressions/boot/boot-node-does-not-recognise',
+  'test/regressions/boot/servers-of-one-model',
   'test/regressions/security/a-forged-certificate',
   'test/regressions/security/compose-uploads',
   'test/regressions/security/idle-connections',
@@ -155,6 +156,7 @@ export const groups = [
       'test/daemon/one-node',
       'test/regressions/boot/rack-switched-on-together',
       'test/regressions/boot/machine-on-another-link',
+      'test/regressions/boot/card-has-another-address',
     ],
   },
   // These need root and Debian packages. With more test clusters (racks) running than there are cores, nodes on a slow

@@ -128,8 +128,8 @@ async function lockStateDirectory({ stateDirectory }: UpConfig, log: Log): Promi
 /** Refuses a state directory that was copied from another machine. An in-memory directory cannot be a copy. */
 async function requireSameHardware(config: UpConfig, { machineId }: IdentityFiles): Promise<void> {
   if (!(await isStateDurable(config.stateDirectory))) return
-  const { smbiosUuid, macs } = await systemHost().facts()
-  await checkAndRecordHardware(await openStateDirectory(config), machineId, { smbiosUuid, macs })
+  const hardware = await systemHost().facts()
+  await checkAndRecordHardware(await openStateDirectory(config), machineId, hardware)
 }
 
 /**

@@ -4,9 +4,10 @@ import { assert } from '../base/assert.ts'
 import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { MachineId } from '../base/ids.ts'
+import { toHardwareFacts } from '../base/machines/identity.ts'
 import * as clockInSync from '../core/conditions/clock-in-sync.ts'
 import { members } from '../core/records/keyspace.ts'
-import { machineIdCandidates } from '../core/trust/machine-id.ts'
+import { newMachineIds } from '../core/trust/machine-id.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import {
   type IdentityFiles,
@@ -37,7 +38,7 @@ import { systemHost } from '../platform/host/host.ts'
 import { nodePinnedHttps } from '../platform/http/pinned-https.ts'
 import { type Disk, replaceFile } from '../ports/files/disk.ts'
 import type { Log } from '../ports/log.ts'
-import { hasExpired, requestBootNonce } from './boot/nonce.ts'
+import { bootProofOf, hasExpired } from './boot/nonce.ts'
 import { applyCloudConfig, storeCloudConfig } from './machine/cloud-config.ts'
 import type { InitConfig, JoinConfig, MachineConfig } from './config.ts'
 import { requestDisk } from './machine/disk-request.ts'
@@ -103,7 +104,7 @@ export async function initCluster(
   }
   const deps = { crypto: nodeCrypto(), clock: systemClock(), entropy: kernelEntropy() }
   const facts = await machineFacts(config)
-  const [machineId] = machineIdCandidates({ smbiosUuid: facts.uuid, macs: facts.macs })
+  const [machineId] = newMachineIds(toHardwareFacts(facts))
   if (machineId === undefined) {
     throw new JangadaError('JGD_BAD_REQUEST', 'this machine has neither an SMBIOS UUID nor a MAC', {
       hint: 'a machine needs one of them as its identity',
@@ -123,7 +124,7 @@ export async function initCluster(
   ])
   await writePeers(disk, [{ machineId, address }])
   await saveNameAndAddress(disk, config)
-  await writeHardware(disk, { smbiosUuid: facts.uuid, macs: facts.macs })
+  await writeHardware(disk, toHardwareFacts(facts))
   // The identity comes last: while it is missing, this machine belongs to no cluster.
   await writeIdentity(disk, created.files)
   const { clusterId, adminToken } = created
@@ -182,7 +183,7 @@ export async function joinWithBootArguments(
   const key = await loadOrCreateKey(disk, deps.crypto)
   const addresses = boot.joinAddresses.map((address) => parseHostPort(address, config.ports.api))
   const facts = await machineFacts(config, addresses[0]?.host)
-  const newNonce = (): Promise<string | undefined> => requestBootNonce(boot, log, facts)
+  const proof = await bootProofOf(boot, log, facts)
   const input = {
     addresses,
     key,
@@ -205,7 +206,7 @@ export async function joinWithBootArguments(
     )
   }
   const outcome = await joinUnlessDiskAppears(
-    (ended) => joinWithNonce(deps, { ...boot, newNonce }, { ...input, signal: ended }),
+    (ended) => joinWithNonce(deps, proof, { ...input, signal: ended }),
     findState,
     deps.clock,
     signal,
@@ -250,7 +251,8 @@ export async function spendBootNonce(
         next: `jangada machine admit ${machineId}`,
       })
     const input = { addresses, key, facts, signal, onPending }
-    const { isNew, outcome } = await confirmMembership(deps, boot, input, files.machineId)
+    const proof = await bootProofOf(boot, log, facts)
+    const { isNew, outcome } = await confirmMembership(deps, proof, input, files.machineId)
     const disk = await openStateDirectory(config)
     await storeCloudConfig(disk, outcome.cloudConfig)
     if (!isNew) return false
@@ -289,8 +291,7 @@ export async function acceptHardware(stateDirectory: string): Promise<MachineId>
       },
     )
   }
-  const { smbiosUuid, macs } = await systemHost().facts()
-  await writeHardware(disk, { smbiosUuid, macs })
+  await writeHardware(disk, await systemHost().facts())
   return identity.machineId
 }
 

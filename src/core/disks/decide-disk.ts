@@ -79,7 +79,7 @@ const isLabelled = (disk: BlockDevice): boolean => labelOf(disk) !== undefined
  *
  * The id of a machine can change when its mainboard is replaced. So a starting machine also accepts a disk with another
  * machine id, if no other disk belongs to this cluster. The caller then compares the network cards
- * (`core/trust/hardware.ts`). A machine that has just joined accepts no disk with another id, because its new identity
+ * (`base/machines/identity.ts`). A machine that has just joined accepts no disk with another id, because its new identity
  * must not overwrite another machine's identity.
  */
 function findOwnDisk(input: DiskInput): BlockDevice | undefined {

@@ -1,5 +1,6 @@
 /** The MAC address and the SMBIOS UUID, which identify a machine until it has a key. */
-import { fromHex, toHex } from '../../base/encoding/bytes.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
+import { swapUuidByteOrder } from '../../base/machines/identity.ts'
 
 declare const brand: unique symbol
 
@@ -48,17 +49,8 @@ export function uuidFromOption97(option: Uint8Array | undefined): Uuid | undefin
   return parseUuid(toHex(option.subarray(1)))
 }
 
-/**
- * Returns the UUID in both byte orders that a machine may use during one boot, formatted as 8-4-4-4-12.
- * SMBIOS stores the first three fields little-endian. Firmware and iPXE send those bytes unchanged in DHCP, while
- * GRUB and Linux convert them to RFC 4122 order.
- */
-export function uuidForms(uuid: Uuid): readonly [string, string] {
-  const bytes = fromHex(uuid)
-  const swapped = [3, 2, 1, 0, 5, 4, 7, 6, 8, 9, 10, 11, 12, 13, 14, 15]
-  const other = toHex(Uint8Array.from(swapped, (at) => bytes[at] as number)) as Uuid
-  return [formatUuid(uuid), formatUuid(other)]
-}
-
-/** Whether two UUIDs identify the same machine, in either form. */
-export const sameMachineUuid = (a: Uuid, b: Uuid): boolean => uuidForms(a).includes(formatUuid(b))
+/** Returns the UUID in both byte orders that a machine may use during one boot, formatted as 8-4-4-4-12. */
+export const uuidForms = (uuid: Uuid): readonly [string, string] => [
+  formatUuid(uuid),
+  formatUuid(swapUuidByteOrder(uuid) as Uuid),
+]

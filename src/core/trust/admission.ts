@@ -5,6 +5,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
+import { type HardwareFacts, isSameMachine, toHardwareFacts } from '../../base/machines/identity.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import type { ClusterSettingsRecord } from '../records/schemas/cluster.ts'
 import type { DiskPermission, DiskRecord, MachineRecord } from '../records/schemas/machine.ts'
@@ -26,8 +27,8 @@ export type Proof =
 export interface AdmissionRequest {
   readonly proof: Proof
   readonly keyHash: string
-  /** The permanent MAC addresses that the machine sent. */
-  readonly macs: readonly string[]
+  /** As the machine reports it. */
+  readonly hardware: HardwareFacts
   /** Undefined for an unknown machine. */
   readonly admission: AdmissionRecord | undefined
   readonly machine: MachineRecord | undefined
@@ -45,7 +46,7 @@ export type AdmissionDecision =
    */
   | { readonly kind: 'already-joined' }
   | { readonly kind: 'wait' }
-  /** The id belongs to other hardware. The machine must use its second candidate id (`machine-id.ts`). */
+  /** The id belongs to other hardware. The machine must use another id (`machine-id.ts`). */
   | { readonly kind: 'otherHardware' }
   | Refusal
 
@@ -54,7 +55,7 @@ export function decideAdmission(request: AdmissionRequest): AdmissionDecision {
   if (admission !== undefined && admission.keyHash === keyHash) {
     return decideKnownKey(admission, proof)
   }
-  if (admission !== undefined && hasOtherNetworkCards(admission.macs, request.macs)) {
+  if (admission !== undefined && !isAdmissionOf(admission, request)) {
     return { kind: 'otherHardware' }
   }
   const { machine } = request
@@ -153,16 +154,11 @@ export const isApproved = (admission: AdmissionRecord): boolean =>
 const isLive = (machine: MachineRecord, keyHash: string): boolean =>
   machine.status === 'ready' && machine.keyHash !== keyHash
 
-/**
- * Whether the id belongs to another machine. This happens because some manufacturers give one UUID to a whole
- * batch. The check compares the MAC addresses. So a machine whose network cards were all replaced counts as
- * another machine, which errs on the safe side.
- */
-const hasOtherNetworkCards = (
-  remembered: readonly string[],
-  reported: readonly string[],
-): boolean =>
-  remembered.length > 0 && reported.length > 0 && !remembered.some((mac) => reported.includes(mac))
+/** Whether the record is that of the machine that asks, and not of another one with the same UUID or MAC address. */
+export const isAdmissionOf = (
+  admission: AdmissionRecord,
+  { keyHash, hardware }: Pick<AdmissionRequest, 'keyHash' | 'hardware'>,
+): boolean => admission.keyHash === keyHash || isSameMachine(toHardwareFacts(admission), hardware)
 
 /** The machine that asks for admission. The fields match those of its admission record. */
 export interface Applicant {

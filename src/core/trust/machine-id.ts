@@ -1,16 +1,9 @@
 /**
- * Derives a machine's stable id from its SMBIOS UUID or, if that is not usable, from its lowest permanent MAC
- * address. On some boards the UUID is all zeros, all ones or the BIOS vendor's sample value. Some manufacturers give
- * one UUID to a whole batch. So a machine has up to two candidate ids.
+ * Derives a machine's stable id from its SMBIOS UUID or, if that is not usable or belongs to another machine, from the
+ * MAC address of its main card (`base/machines/identity.ts`).
  */
 import { machineId, shortIdDigits, type MachineId } from '../../base/ids.ts'
-
-export interface HardwareFacts {
-  /** As reported by the firmware or the kernel: in upper or lower case, with or without dashes. */
-  readonly smbiosUuid: string | undefined
-  /** Permanent MAC addresses, lower-case with colons. */
-  readonly macs: readonly string[]
-}
+import { type HardwareFacts, usableUuid } from '../../base/machines/identity.ts'
 
 /** `jangadamac` in hex. An id from a MAC address starts with this tag, and so never equals an id from a UUID. */
 const macTag = '6a616e676164616d6163'
@@ -32,56 +25,19 @@ export function areShortIdsDistinct(ids: readonly string[]): boolean {
   return !isShared && shortIds.size === new Set(ids).size
 }
 
-/** UUIDs that BIOS vendors ship as samples or derive from an empty service tag. */
-const vendorDefaults: ReadonlySet<string> = new Set([
-  // American Megatrends' sample, in both byte orders.
-  '03000200040005000006000700080009',
-  '00020003000400050006000700080009',
-  // Sequential and hand-typed placeholders.
-  '000102030405060708090a0b0c0d0e0f',
-  '12345678123456781234567812345678',
-  '123456781234567890abcddeefaabbcc',
-  '12345678123412341234123456789abc',
-  // Dell's `DELL` or `LLED` with an empty service tag.
-  '4c4c454400002010802080c04f202020',
-  '4c4c4544002020108020a0c04f202020',
-  '44454c4c00001020802080c04f202020',
-  '44454c4c20001020802080c04f202020',
-])
-
-/** Returns the UUID as 32 lower-case hex digits, or undefined when it is malformed or a known placeholder. */
-export function usableUuid(text: string | undefined): string | undefined {
-  const hex = text?.trim().toLowerCase().replaceAll('-', '') ?? ''
-  if (!/^[0-9a-f]{32}$/.test(hex)) return undefined
-  // One byte repeated: zeros, ones, and the fillers of emulators and unwritten flash.
-  if (/^(..)\1{15}$/.test(hex)) return undefined
-  return vendorDefaults.has(hex) ? undefined : hex
-}
-
-/** The lowest MAC address that can identify a machine; undefined when there is none. */
-export function lowestMac(macs: readonly string[]): string | undefined {
-  return macs.filter(isUsableMac).toSorted()[0]
-}
+/** Undefined unless the address is unicast, and not zero. */
+const idOfMac = (mac: string): string | undefined =>
+  /^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/.test(mac) && mac !== '00:00:00:00:00:00'
+    ? macTag + mac.replaceAll(':', '')
+    : undefined
 
 /**
- * Whether this is a unicast address other than zero. Locally administered addresses are accepted, because virtual
- * machines use them.
+ * The ids that a machine may already have, the most likely first. Any of its cards may have been the main card when it
+ * got its id. Empty when it has neither a usable UUID nor a MAC address.
  */
-function isUsableMac(mac: string): boolean {
-  if (!/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(mac)) return false
-  const isMulticast = (parseInt(mac.slice(0, 2), 16) & 1) === 1
-  return !isMulticast && mac !== '00:00:00:00:00:00'
-}
+export const machineIdCandidates = ({ smbiosUuid, macs }: HardwareFacts): readonly MachineId[] =>
+  [usableUuid(smbiosUuid), ...macs.map(idOfMac)].filter((id) => id !== undefined).map(machineId)
 
-/**
- * The possible ids of a machine, best first; empty when it has neither a usable UUID nor a MAC address. The
- * second id is used only when the first one belongs to other hardware.
- */
-export function machineIdCandidates(facts: HardwareFacts): readonly MachineId[] {
-  const candidates: MachineId[] = []
-  const uuid = usableUuid(facts.smbiosUuid)
-  if (uuid !== undefined) candidates.push(machineId(uuid))
-  const mac = lowestMac(facts.macs)
-  if (mac !== undefined) candidates.push(machineId(macTag + mac.replaceAll(':', '')))
-  return candidates
-}
+/** The ids that a new machine may take. It takes the second only if the first belongs to another machine. */
+export const newMachineIds = (facts: HardwareFacts): readonly MachineId[] =>
+  machineIdCandidates({ ...facts, macs: facts.macs.slice(0, 1) })

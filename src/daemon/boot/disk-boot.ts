@@ -21,10 +21,11 @@ import { runCommand } from '../../platform/commands.ts'
 import { newSha256 } from '../../platform/crypto/digest.ts'
 import { directoryDisk, makeDurablePath } from '../../platform/files/disk.ts'
 import { fileExists, readTextIfExists } from '../../platform/files/file-tree.ts'
+import { readBootCardMac } from '../../platform/host/network-cards.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { ownBinary } from './binary.ts'
-import { bootCardMac, kernelArgument, readRunningImage } from '../machine/machine.ts'
+import { kernelArgument, readRunningImage } from '../machine/machine.ts'
 
 /** Where `jangada-disk.service` mounts the disk with the state of this machine. */
 const diskDirectory = '/var/lib/jangada-disk'
@@ -69,7 +70,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
       await runCommand('systemctl', ['start', flushUnit], { timeoutMs: flushMsMax })
     },
   })
-  const mac = await bootCardMac()
+  const mac = await readBootCardMac('/')
   let binary: NodeBinary | undefined
   return createSlotUpdates({
     ...options,

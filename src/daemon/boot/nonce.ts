@@ -3,12 +3,31 @@
  * nonce proves that this machine booted from a boot node.
  */
 import { describeError } from '../../base/errors.ts'
+import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { nonceInScript, nonceLifetimeSeconds, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
-import { networkLinks } from '../../platform/sockets/datagrams.ts'
+import type { BootProof } from '../../node/enrol/join.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
 import type { Log } from '../../ports/log.ts'
-import type { BootArguments } from '../machine/machine.ts'
+import { type BootArguments, macAt } from '../machine/machine.ts'
+
+/**
+ * The proof with which this machine asks to join. A nonce is valid only for the card and the address that the boot node
+ * saw. If Linux uses others, the machine first gets a nonce for those: the cluster would refuse the one on the command
+ * line, and warn the operator of an attack. Never rejects.
+ */
+export async function bootProofOf(
+  boot: BootArguments,
+  log: Log,
+  facts: MachineFacts,
+): Promise<BootProof> {
+  const newNonce = (): Promise<string | undefined> => requestBootNonce(boot, log, facts)
+  const claims = parseNonce(boot.nonce)
+  const hasMoved =
+    claims?.mac !== macAt(facts.address) && claims?.address !== parseIpv4(facts.address)
+  const nonce = hasMoved ? await newNonce() : undefined
+  return { pin: boot.pin, nonce: nonce ?? boot.nonce, newNonce }
+}
 
 /**
  * Requests the boot script again, as iPXE does, from each boot node in turn. Undefined if no boot node gives
@@ -23,8 +42,8 @@ export async function requestBootNonce(
   const machine = parseNonce(nonce)
   if (machine === undefined) return undefined
   const { uuid } = machine
-  // The nonce must be for the card over which the machine joins. With `ip=`, another card may have booted.
-  const mac = networkLinks().find((link) => link.address === address)?.mac ?? machine.mac
+  // The nonce must be for the card over which the machine joins.
+  const mac = macAt(address) ?? machine.mac
   const query = new URLSearchParams({
     mac,
     serial: serial ?? '',

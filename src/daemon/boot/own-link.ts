@@ -9,10 +9,11 @@ import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import { readLocalRecord } from '../../node/cluster-state/record-access.ts'
 import type { StoreAccess } from '../../node/replica/store-access.ts'
+import { readBootCardMac } from '../../platform/host/network-cards.ts'
 import { networkLinks } from '../../platform/sockets/datagrams.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import { bootCardMac, kernelArgument } from '../machine/machine.ts'
+import { kernelArgument } from '../machine/machine.ts'
 
 /** How soon a change of the setting takes effect. */
 const checkMs = 5000
@@ -22,7 +23,7 @@ export async function ownBootLink(): Promise<string | undefined> {
   const bootUrl = (await kernelArgument('binary')) ?? ''
   const origin = {
     server: URL.canParse(bootUrl) ? parseIpv4(new URL(bootUrl).hostname) : undefined,
-    mac: await bootCardMac(),
+    mac: await readBootCardMac('/'),
   }
   const link = findBootLink(networkLinks(), origin)
   // A machine that started from its disk may have been moved to another network, where it must not serve DHCP. A

@@ -18,7 +18,7 @@ import {
   findLateDisk,
 } from '../../core/disks/decide-disk.ts'
 import type { DiskPermission, DiskRecord } from '../../core/records/schemas/machine.ts'
-import { hasCommonNetworkCard } from '../../core/trust/hardware.ts'
+import { sharesMainCard } from '../../base/machines/identity.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { checkAndRecordHardware, checkHardware, writeHardware } from '../../node/enrol/hardware.ts'
 import {
@@ -224,8 +224,7 @@ async function requireOwnDisk(setup: DiskSetup, name: string, input: DiskInput):
       const machineId = toMachineId(label.machineId)
       const hardware = await host.facts()
       const recorded = await checkHardware(state, machineId, hardware)
-      if (hasOwnLabel || (recorded !== undefined && hasCommonNetworkCard(recorded, hardware)))
-        return
+      if (hasOwnLabel || (recorded !== undefined && sharesMainCard(recorded, hardware))) return
       throw new JangadaError('JGD_OTHER_HARDWARE', `the disk belongs to machine ${machineId}`)
     } finally {
       await devices.unmount(paths.disk)

@@ -2,6 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { ImageIdentity } from '../../base/machines/image-manifest.ts'
 import { mountPointOf } from '../../core/conditions/mount-missing.ts'
+import { parseNonce } from '../../core/netboot/nonce.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { networkLinks, sourceAddressTo } from '../../platform/sockets/datagrams.ts'
@@ -16,6 +17,10 @@ const rebootRequestMsMax = 60_000
 
 export const findLink = (name: string): Link | undefined =>
   networkLinks().find((link) => link.name === name)
+
+/** The MAC address of the link that has this IPv4 address. */
+export const macAt = (address: string): string | undefined =>
+  networkLinks().find((link) => link.address === address)?.mac
 
 /**
  * The facts that this machine reports to the cluster. `clusterHost` is the address of a machine in the cluster that
@@ -41,7 +46,12 @@ export async function machineFacts(
     })
   }
   const name = config.name ?? host.hostname()
-  const identifiers = { uuid: smbiosUuid ?? '', macs: [...macs], ...(serial && { serial }) }
+  // Boot nodes know a machine by the addresses in its DHCP requests, which need not be any card's permanent address.
+  // `BOOTIF` is no source for them: a disk's boot slot keeps it, also in another machine.
+  const firmwareMac = parseNonce((await kernelArgument('nonce')) ?? '')?.mac
+  const bootMacs = firmwareMac === undefined ? [] : [firmwareMac, macAt(address) ?? firmwareMac]
+  const allMacs = [...new Set([...macs, ...bootMacs])]
+  const identifiers = { uuid: smbiosUuid ?? '', macs: allMacs, ...(serial && { serial }) }
   return { name, ...identifiers, address, ...(await readDisks()) }
 }
 
@@ -77,16 +87,6 @@ export async function readRunningImage(): Promise<ImageIdentity | undefined> {
   const rootImage = await kernelArgument('sha256')
   const imageId = await kernelArgument('image')
   return rootImage === undefined || imageId === undefined ? undefined : { rootImage, imageId }
-}
-
-/**
- * The MAC address of the network card with which this machine booted, in lower case with colons. Undefined when the
- * kernel's command line does not name the card. `BOOTIF` has the PXELINUX format, in which type 01 is Ethernet.
- */
-export async function bootCardMac(): Promise<string | undefined> {
-  const commandLine = (await readTextIfExists('/proc/cmdline')) ?? ''
-  const card = /\bBOOTIF=01-([0-9a-f-]{17})\b/i.exec(commandLine)?.[1]
-  return card?.toLowerCase().replaceAll('-', ':')
 }
 
 /** Undefined when no cluster booted this machine. */

@@ -236,6 +236,9 @@ export type EventsResponse = Shape<typeof eventsResponseSchema>
 
 export const bootRowSchema = namedSchema('BootRow', 'The latest network boot of one machine.', {
   mac: string('The MAC address of the network card that boots.'),
+  platform: nullable(
+    string('Its firmware and processor architecture, such as `bios`, `uefi-x64` or `uefi-arm64`.'),
+  ),
   machine: nullable(string('The id of the machine; null until the machine has asked to join.')),
   name: nullable(machineNameField),
   address: nullable(addressField),

@@ -22,5 +22,5 @@ function failureOf(step: BootStep): string | undefined {
   if (step.kind === 'report') return step.word === 'system-starts' ? undefined : step.word
   if (step.kind === 'file-end') return step.complete ? undefined : 'incomplete-file'
   if (step.kind === 'wait') return 'no-script'
-  return step.kind === 'no-offer' || step.kind === 'other-server' ? step.kind : undefined
+  return ['no-offer', 'other-server', 'no-loader'].includes(step.kind) ? step.kind : undefined
 }

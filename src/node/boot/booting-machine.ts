@@ -1,4 +1,5 @@
 /** Finds the id of a machine that asks for its boot script. */
+import { isBootOf, toHardwareFacts } from '../../base/machines/identity.ts'
 import { type Uuid, uuidForms } from '../../core/netboot/hardware.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
@@ -18,9 +19,11 @@ export function idsOfBootingMachine(
     ),
     ...machineIdCandidates({ smbiosUuid: undefined, macs: [mac] }),
   ]
-  const withCard = admissions.filter(
-    ({ macs, admittedHardware }) => macs.includes(mac) || admittedHardware?.macs.includes(mac),
-  )
+  // A machine with a new mainboard may still own its disk, so its main card is enough.
+  const matches = (hardware: AdmissionRecord['admittedHardware']): boolean =>
+    hardware !== undefined &&
+    (hardware.macs[0] === mac || isBootOf({ mac, uuid }, toHardwareFacts(hardware)))
+  const withCard = admissions.filter((each) => matches(each) || matches(each.admittedHardware))
   // Prefer admitted machines, because a machine that is not admitted may have reported another machine's network card.
   const admitted = withCard.filter(isApproved)
   const knownId =

@@ -110,6 +110,12 @@ interface ClientPacket extends DhcpPacket {
   readonly subnet: ServedSubnet
 }
 
+/** What a boot's timeline records about the sender. */
+const clientOf = ({ options }: Pick<DhcpPacket, 'options'>) => ({
+  client: observedClient(options),
+  platform: classifyClient(options).platform,
+})
+
 class Server implements DhcpServer {
   readonly #options: DhcpServerOptions
   readonly #declines: TokenBucket
@@ -231,6 +237,7 @@ class Server implements DhcpServer {
         return this.#reply(packet, decision.reply, this.#options.clock.wallMs(), port)
       case 'no-reply':
         if (decision.reason === 'proxy-mode') this.#recordRequestToOtherServer(packet)
+        if (decision.reason === 'no-loader') this.#recordNoLoader(packet)
         if (decision.reason === 'other-server-chosen') this.#onClusterChosen(packet)
         return this.#countDropped(decision.reason)
       case 'needs-binding':
@@ -306,9 +313,8 @@ class Server implements DhcpServer {
       this.#waiting.delete(key)
       this.#countDropped('not-bound')
       if (waitingPacket !== undefined) {
-        const client = observedClient(waitingPacket.options)
         const code = isJangadaError(error) ? error.code : 'JGD_INTERNAL'
-        onBootStep(mac, { kind: 'no-offer', client, code }, receivedAtMs)
+        onBootStep(mac, { kind: 'no-offer', ...clientOf(waitingPacket), code }, receivedAtMs)
       }
       if (this.#errors.take(clock.monotonicMs())) {
         log.warn('cannot bind an address to a machine', { mac, error: describeError(error) })
@@ -344,7 +350,15 @@ class Server implements DhcpServer {
     const { boots, clock, onBootStep } = this.#options
     if (messageType !== 'discover') return
     if (classifyClient(options).kind !== 'os') boots.continue(mac)
-    onBootStep(mac, { kind: 'discover', client: observedClient(options) }, clock.wallMs())
+    onBootStep(mac, { kind: 'discover', ...clientOf({ options }) }, clock.wallMs())
+  }
+
+  #recordNoLoader(packet: DhcpPacket): void {
+    const { clock, onBootStep } = this.#options
+    const platform = assertPresent(clientOf(packet).platform, 'the platform that has no loader')
+    // A client with an address might be a container.
+    if (packet.messageType === 'discover')
+      onBootStep(packet.mac, { kind: 'no-loader', platform }, clock.wallMs())
   }
 
   /**
@@ -361,10 +375,9 @@ class Server implements DhcpServer {
   ): void {
     const { boots, clock, link, onBootStep } = this.#options
     this.#countDropped('foreign-server')
-    const client = observedClient(packet.options)
     const mode = this.#modeOf(packet)
     const kind = mode === 'proxy' ? 'ack' : 'other-server'
-    onBootStep(mac, { kind, client }, clock.wallMs())
+    onBootStep(mac, { kind, ...clientOf(packet) }, clock.wallMs())
     if (address !== undefined) boots.setForeignAddress(mac, address)
     if (packet.subnet === link) this.#mode.reportServer(server, mac)
     else if (mode === 'full') {
@@ -402,18 +415,17 @@ class Server implements DhcpServer {
       socket.send(reply.bytes, { address: formatIpv4(to.address), port: to.port })
     }
     metrics.count('jangada_dhcp_replies_total', { message: reply.message })
-    const client = observedClient(packet.options)
     if (packet.messageType === 'discover') {
       if (classifyClient(packet.options).kind !== 'os') {
         boots.begin(packet.mac, this.#modeOf(packet))
       }
-      onBootStep(packet.mac, { kind: 'discover', client }, receivedAtMs)
+      onBootStep(packet.mac, { kind: 'discover', ...clientOf(packet) }, receivedAtMs)
     } else if (packet.messageType === 'request' && reply.message === 'ack') {
       if (port === serverPort) {
         bindings.noteUse(packet.mac, packet.subnet)
         this.#onClusterChosen(packet)
       }
-      onBootStep(packet.mac, { kind: 'ack', client }, clock.wallMs())
+      onBootStep(packet.mac, { kind: 'ack', ...clientOf(packet) }, clock.wallMs())
     }
   }
 

@@ -67,15 +67,12 @@ type IdsOf = (machine: Pick<BootingMachine, 'mac' | 'uuid'>) => readonly string[
 const profileReader =
   ({ store, kernelArguments = [] }: StoreClusterOptions, idsOf: IdsOf): BootCluster['profileFor'] =>
   async ({ mac, ...machine }) => {
-    const choice = await readProfileOf(
-      store,
-      { ...machine, macs: [mac] },
-      idsOf({ ...machine, mac }),
-    )
+    const ids = idsOf({ ...machine, mac })
+    const choice = await readProfileOf(store, { ...machine, macs: [mac] }, ids)
     const profile = profileInForce(choice)
     return {
       ...profile,
-      image: profile.image && (await readImageToBoot(store, profile.image, { mac })),
+      image: profile.image && (await readImageToBoot(store, profile.image, ids)),
       kernelArguments: [...profile.kernelArguments, ...kernelArguments],
       needsSerial: choice.needsSerial,
     }

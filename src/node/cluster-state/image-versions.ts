@@ -1,7 +1,7 @@
 /** Reads and renames the versions of a system image (`core/upgrade/image-versions.ts`). */
 import { isJangadaError } from '../../base/errors.ts'
 import { type ImageManifest, parseImageManifest } from '../../base/machines/image-manifest.ts'
-import { admissions, machines, systemImages, upgrades } from '../../core/records/keyspace.ts'
+import { machines, systemImages, upgrades } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
@@ -12,7 +12,6 @@ import {
   type VersionKind,
   versionName,
 } from '../../core/upgrade/image-versions.ts'
-import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader, unchanged } from './record-access.ts'
 
 export interface StoredVersions {
@@ -80,21 +79,16 @@ export async function readImageVersions(
 export async function readImageToBoot(
   store: RecordReader,
   image: string,
-  machine: { readonly id: string } | { readonly mac: string },
+  /** The ids that the machine may have. */
+  ids: readonly string[],
 ): Promise<string> {
   const upgrade = (await readLocalRecord(store, upgrades, 'current'))?.value
   if (upgrade?.image !== image || upgrade.state === 'done') return image
   const nextName = versionName(image, 'next')
   const next = manifestOf((await readLocalRecord(store, systemImages, nextName))?.value)
-  const ids = 'id' in machine ? [machine.id] : await readMachinesWithCard(store, machine.mac)
   for (const id of ids) {
     const record = (await readLocalRecord(store, machines, id))?.value
     if (record !== undefined && bootsNextImage(upgrade, next, record)) return nextName
   }
   return image
 }
-
-const readMachinesWithCard = async (store: RecordReader, mac: string): Promise<readonly string[]> =>
-  (await listRecords(store, admissions, 'local')).flatMap(({ value }) =>
-    value.macs.includes(mac) ? [value.machineId] : [],
-  )

@@ -19,7 +19,7 @@ export async function readImageNames(store: RecordReader, id: string): Promise<r
   const { image } = profileOfAdmitted(records, admission, machine)
   if (image === undefined) return []
   const versions = versionKinds.map((kind) => versionName(image, kind))
-  return [...new Set([await readImageToBoot(store, image, { id }), ...versions])]
+  return [...new Set([await readImageToBoot(store, image, [id]), ...versions])]
 }
 
 /** The image that a machine of the cluster would get from a boot node now. Reads this node's copy of the store. */

@@ -11,7 +11,6 @@ import { admissions, labels, machines, profiles } from '../../core/records/keysp
 import type { ProfileRecord } from '../../core/records/schemas/boot.ts'
 import { type MachineRecord, withOverrides } from '../../core/records/schemas/machine.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
-import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 
@@ -50,7 +49,7 @@ export function profileOfAdmitted(
 export async function readProfileOf(
   store: RecordReader,
   hardware: MachineHardware,
-  ids: readonly string[] = machineIdCandidates({ smbiosUuid: hardware.uuid, macs: hardware.macs }),
+  ids: readonly string[],
 ): Promise<ProfileChoice> {
   const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
   return chooseProfile(records, await withKnownFacts(store, hardware, ids))
@@ -65,10 +64,6 @@ async function withKnownFacts(
   for (const id of ids) {
     const admission = (await readLocalRecord(store, admissions, id))?.value
     const { macs: admittedMacs = [] } = admission?.admittedHardware ?? admission ?? {}
-    const knownMacs = [...(admission?.macs ?? []), ...admittedMacs]
-    // Skip an admission that shares no network card with this machine: some manufacturers give one UUID to many
-    // machines.
-    if (admission !== undefined && !knownMacs.some((mac) => macs.includes(mac))) continue
     const machine = await readLocalRecord(store, machines, id)
     const labelSource = machine ?? (await readLocalRecord(store, labels, id))
     const { overrides = {} } = labelSource?.value ?? {}

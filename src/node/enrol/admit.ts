@@ -145,7 +145,8 @@ export async function defaultGrant(
   readonly roleCeiling: RoleCeiling
   readonly diskPermission: DiskPermission | undefined
 }> {
-  const profile = profileInForce(await readProfileOf(store, hardwareOf(admission, admission)))
+  const hardware = hardwareOf(admission, admission)
+  const profile = profileInForce(await readProfileOf(store, hardware, [admission.machineId]))
   const diskPermission = await defaultDiskPermission(store, admission, profile)
   const mayVote = profile.mayVote && diskPermission !== undefined
   const roleCeiling = mayVote ? 'voter' : admission.roleCeiling

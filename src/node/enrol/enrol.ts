@@ -8,6 +8,7 @@ import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
+import { toHardwareFacts } from '../../base/machines/identity.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import {
   type Profile,
@@ -23,12 +24,13 @@ import {
   decideAdmission,
   admittedRecord,
   grantDisk,
+  isAdmissionOf,
   pendingRecord,
   type AdmissionDecision,
   type Applicant,
   type Proof,
 } from '../../core/trust/admission.ts'
-import { machineIdCandidates } from '../../core/trust/machine-id.ts'
+import { machineIdCandidates, newMachineIds } from '../../core/trust/machine-id.ts'
 import type { Refusal } from '../../core/trust/refusal.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { hardwareOf, readProfileOf } from '../cluster-state/machine-profile.ts'
@@ -43,7 +45,7 @@ import { decryptCloudConfig } from './cloud-configs.ts'
 import type { EnrolContext } from './context.ts'
 import type { ClusterCa } from './ca.ts'
 import { issueCertificate } from './issue.ts'
-import type { EnrolResponse, EnrolRequest, MachineFacts, Peer } from './messages.ts'
+import type { EnrolResponse, EnrolRequest, Peer } from './messages.ts'
 import { machines, members } from '../../core/records/keyspace.ts'
 import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -84,7 +86,7 @@ export async function enrol(
   const ca = await context.clusterKeys.requireCa()
   const csr = await context.crypto.readCsr(csrPem)
   if (csr === undefined) throw badRequest('the certificate request is not valid')
-  if (candidatesOf(facts).length === 0) {
+  if (newMachineIds(toHardwareFacts(facts)).length === 0) {
     throw badRequest('the machine sent neither a usable UUID nor a MAC address')
   }
   const joining: JoiningMachine = { ...csr, facts, remoteAddress }
@@ -110,8 +112,19 @@ export async function enrol(
 
 const badRequest = (message: string): JangadaError => new JangadaError('JGD_BAD_REQUEST', message)
 
-const candidatesOf = ({ uuid, macs }: MachineFacts): readonly MachineId[] =>
-  machineIdCandidates({ smbiosUuid: uuid, macs })
+/** The id that the machine already has, if any, and then those that it may take. */
+async function readCandidateIds(
+  { store }: EnrolContext,
+  { keyHash, facts }: JoiningMachine,
+): Promise<ReadonlySet<MachineId>> {
+  const hardware = toHardwareFacts(facts)
+  const ownIds: MachineId[] = []
+  for (const id of machineIdCandidates(hardware)) {
+    const admission = await readLocalRecord(store, keyspace.admissions, id)
+    if (admission && isAdmissionOf(admission.value, { keyHash, hardware })) ownIds.push(id)
+  }
+  return new Set([...ownIds, ...newMachineIds(hardware)])
+}
 
 const reportRefusal = (
   context: EnrolContext,
@@ -131,18 +144,19 @@ const reportRefusal = (
 async function decideForMachine(
   context: EnrolContext,
   checked: CheckedProof,
-  { keyHash, facts, remoteAddress }: JoiningMachine,
+  joining: JoiningMachine,
 ): Promise<MachineDecision> {
-  for (const machineId of candidatesOf(facts)) {
+  const { keyHash, facts, remoteAddress } = joining
+  for (const machineId of await readCandidateIds(context, joining)) {
     const admission = await readRecord(context.store, keyspace.admissions, machineId)
     const machine = await readRecord(context.store, keyspace.machines, machineId)
     const hardware = hardwareOf(admission?.value, facts)
-    const profileChoice = await readProfileOf(context.store, hardware)
+    const profileChoice = await readProfileOf(context.store, hardware, [machineId])
     const profile = profileInForce(profileChoice)
     const verdict = decideAdmission({
       proof: toProof(checked, profile, facts.disks),
       keyHash,
-      macs: facts.macs,
+      hardware: toHardwareFacts(facts),
       admission: admission?.value,
       machine: machine?.value,
     })
@@ -157,7 +171,7 @@ async function decideForMachine(
     return { machineId, admission, machine, profileChoice, profile, verdict }
   }
   throw new JangadaError('JGD_CONFLICT', 'every id of this machine belongs to other hardware', {
-    hint: 'its UUID is not unique, and another machine uses its MAC address; remove that machine first',
+    hint: 'it has no UUID of its own, and another machine has its id from the same network card; remove that machine first',
   })
 }
 

@@ -4,8 +4,8 @@ import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { hardwareOf, isOtherHardware } from '../../core/trust/hardware.ts'
-import type { HardwareFacts } from '../../core/trust/machine-id.ts'
+import { type HardwareFacts, mayOwnDisk } from '../../base/machines/identity.ts'
+import { uuidOfMachineId } from '../../core/trust/machine-id.ts'
 import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 
 const hardwarePath = 'hardware.json'
@@ -13,6 +13,7 @@ const macsMax = 64
 const hardwareSchema = Type.Object({
   v: Type.Literal(1),
   smbiosUuid: Type.Union([Type.String(), Type.Null()]),
+  serial: Type.Optional(Type.String()),
   macs: Type.Array(Type.String(), { maxItems: macsMax }),
 })
 const isHardwareFile = schemaGuard(hardwareSchema)
@@ -20,9 +21,9 @@ const isHardwareFile = schemaGuard(hardwareSchema)
 /** Records that the state directory belongs to this hardware. */
 export async function writeHardware(
   disk: Disk,
-  { smbiosUuid, macs }: HardwareFacts,
+  { smbiosUuid, serial, macs }: HardwareFacts,
 ): Promise<void> {
-  const hardware = { v: 1, smbiosUuid: smbiosUuid ?? null, macs: macs.slice(0, macsMax) }
+  const hardware = { v: 1, smbiosUuid: smbiosUuid ?? null, serial, macs: macs.slice(0, macsMax) }
   await replaceFile(disk, hardwarePath, utf8(`${JSON.stringify(hardware, undefined, 2)}\n`))
 }
 
@@ -48,8 +49,8 @@ export async function checkHardware(
   current: HardwareFacts,
 ): Promise<HardwareFacts | undefined> {
   const recorded = await readHardware(disk)
-  const expected = recorded ?? hardwareOf(machineId)
-  if (isOtherHardware(expected, current)) {
+  const expected = recorded ?? { smbiosUuid: uuidOfMachineId(machineId), macs: [] }
+  if (!mayOwnDisk(expected, current)) {
     throw new JangadaError(
       'JGD_OTHER_HARDWARE',
       `this state directory belongs to machine ${machineId} and was created on other hardware: ${describe(expected)}. This machine has ${describe(current)}`,
@@ -61,21 +62,25 @@ export async function checkHardware(
   return recorded
 }
 
-/** Keeps recorded hardware even if it is missing now, because its driver may load after the agent starts. */
-const mergeHardware = (
-  current: HardwareFacts,
-  recorded: HardwareFacts | undefined,
-): HardwareFacts => ({
-  smbiosUuid: current.smbiosUuid ?? recorded?.smbiosUuid,
-  macs: [...new Set([...current.macs, ...(recorded?.macs ?? [])])].slice(0, macsMax),
-})
+/**
+ * Keeps recorded hardware even if it is missing now, because its driver may load after the agent starts. The main card
+ * stays too: before the network is up, a card that other machines also have may rank first.
+ */
+function mergeHardware(current: HardwareFacts, recorded: HardwareFacts | undefined): HardwareFacts {
+  const { smbiosUuid, serial, macs = [] } = recorded ?? {}
+  return {
+    smbiosUuid: current.smbiosUuid ?? smbiosUuid,
+    serial: current.serial ?? serial,
+    macs: [...new Set([...macs.slice(0, 1), ...current.macs, ...macs])].slice(0, macsMax),
+  }
+}
 
 async function readHardware(disk: Disk): Promise<HardwareFacts | undefined> {
   if (!(await disk.exists(hardwarePath))) return undefined
   try {
     const value: unknown = JSON.parse(fromUtf8(await disk.readFile(hardwarePath)))
     if (!isHardwareFile(value)) return undefined
-    return { smbiosUuid: value.smbiosUuid ?? undefined, macs: value.macs }
+    return { smbiosUuid: value.smbiosUuid ?? undefined, serial: value.serial, macs: value.macs }
   } catch {
     // A damaged file counts as missing: `checkAndRecordHardware` then compares the hardware with the
     // machine's id, and writes the file again.
@@ -83,5 +88,5 @@ async function readHardware(disk: Disk): Promise<HardwareFacts | undefined> {
   }
 }
 
-const describe = ({ smbiosUuid, macs }: HardwareFacts): string =>
-  `UUID ${smbiosUuid ?? 'unknown'}, network cards ${macs.join(' ') || 'unknown'}`
+const describe = ({ smbiosUuid, serial, macs }: HardwareFacts): string =>
+  `UUID ${smbiosUuid ?? 'unknown'}, serial number ${serial ?? 'unknown'}, network cards ${macs.join(' ') || 'unknown'}`

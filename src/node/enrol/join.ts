@@ -7,9 +7,10 @@
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { errorCodes, isJangadaError, JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../base/ids.ts'
+import { toHardwareFacts } from '../../base/machines/identity.ts'
 import type { DiskPermission } from '../../core/records/schemas/machine.ts'
 import { checkCertificate } from '../../core/trust/certificate.ts'
-import { machineIdCandidates } from '../../core/trust/machine-id.ts'
+import { newMachineIds } from '../../core/trust/machine-id.ts'
 import { parseToken } from '../../core/trust/token-text.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'
@@ -107,7 +108,7 @@ export function joinWithToken(
   return join(deps, input, token.pin, proof, token.clusterId)
 }
 
-interface BootProof {
+export interface BootProof {
   readonly nonce: string
   readonly pin: string
   /** See `EnrolRequest`. */
@@ -154,10 +155,9 @@ export async function confirmMembership(
     const outcome = await joinWithNonce(deps, { ...proof, isMember: true }, input)
     return { isNew: false, outcome }
   } catch (error) {
-    const { uuid, macs } = input.facts
     // Enrol again only if the id would stay the same. With a different id, the machine would appear in the cluster
     // twice.
-    const hasSameId = machineIdCandidates({ smbiosUuid: uuid, macs })[0] === ownId
+    const hasSameId = newMachineIds(toHardwareFacts(input.facts))[0] === ownId
     if (!isJangadaError(error, 'JGD_KEY_UNKNOWN') || !hasSameId) throw error
     const newKey = { ...input, key: await deps.crypto.generateKey() }
     return { isNew: true, outcome: await joinWithNonce(deps, proof, newKey) }

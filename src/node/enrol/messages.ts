@@ -23,7 +23,7 @@ export const machineFactsSchema = Type.Object({
   uuid: Type.String({ maxLength: 64, pattern: plainTextPattern }),
   /** The SMBIOS serial number; absent when there is none. */
   serial: Type.Optional(Type.String({ minLength: 1, maxLength: 64, pattern: plainTextPattern })),
-  /** Permanent MAC addresses. */
+  /** MAC addresses. The first is that of the main card (`base/machines/identity.ts`). */
   macs: Type.Array(Type.String({ pattern: macPattern }), { maxItems: 64 }),
   /** The IPv4 address at which other machines reach this one. */
   address: addressText,

@@ -3,7 +3,7 @@ import { assert } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
-import { parseUuid, sameMachineUuid } from '../../core/netboot/hardware.ts'
+import { isBootOf, toHardwareFacts } from '../../base/machines/identity.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { verifyNonce, type NonceClaims, type NonceGrant } from '../../core/netboot/nonce.ts'
 import { clusterSettings, nonces, tokens } from '../../core/records/keyspace.ts'
@@ -147,11 +147,8 @@ async function isForMachine(
   claims: NonceGrant,
   { facts, remoteAddress }: JoiningMachine,
 ): Promise<boolean> {
-  const uuid = parseUuid(facts.uuid)
-  const sameUuid =
-    claims.uuid === undefined || (uuid !== undefined && sameMachineUuid(claims.uuid, uuid))
   const address = parseIpv4(remoteAddress)
-  if (!facts.macs.includes(claims.mac) || !sameUuid || address === undefined) return false
+  if (!isBootOf(claims, toHardwareFacts(facts)) || address === undefined) return false
   if (address === claims.address) return true
   return claims.mayChangeLink === true && isBound(store, { mac: claims.mac, address })
 }

@@ -1,14 +1,16 @@
 /** Implements `ports/Host` with data from the machine's kernel and firmware. */
 import { constants, readdirSync, writeFileSync } from 'node:fs'
-import { open, readdir, readFile, stat } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
 import { hasControlCharacters } from '../../base/text/control-characters.ts'
+import { rankCards } from '../../base/machines/identity.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { LocalAddress } from '../../base/network/local-address.ts'
 import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
+import { fileExists } from '../files/file-tree.ts'
 import { networkInterfaces } from '../network/interfaces.ts'
 import { readDevices } from './devices.ts'
 import {
@@ -18,7 +20,9 @@ import {
   reserveLocalPorts,
   detectFileSystemFailure,
 } from './limits.ts'
+import { firstLine } from './kernel-files.ts'
 import { readHostMemory } from './memory.ts'
+import { readNetworkCards } from './network-cards.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
 
 export interface HostOptions {
@@ -144,85 +148,11 @@ export async function readHostFacts(root: string): Promise<HostFacts> {
   return {
     smbiosUuid: smbiosUuid === '' ? undefined : smbiosUuid?.toLowerCase(),
     ...(serial === '' || hasControlCharacters(serial) ? {} : { serial: serial.slice(0, 64) }),
-    macs: await readMacs(at('sys/class/net')),
+    macs: rankCards(await readNetworkCards(root)),
     bootId: (await firstLine(at('proc/sys/kernel/random/boot_id'))) ?? '',
     cpus: os.availableParallelism(),
     memoryBytes: os.totalmem(),
     kernel: (await firstLine(at('proc/sys/kernel/osrelease'))) ?? os.release(),
     cgroupVersion: (await fileExists(at('sys/fs/cgroup/cgroup.controllers'))) ? 2 : 1,
   }
-}
-
-interface Interface {
-  readonly mac: string
-  /** True when the interface has a device: a physical network card, or a virtual machine's card. */
-  readonly hasDevice: boolean
-  /** The kernel's `addr_assign_type`: 0 permanent, 1 random, 2 stolen, 3 set by a user or program. */
-  readonly assignType: string
-  /** True for a bridge or a bond, and for a port of either. */
-  readonly isBridgeOrBond: boolean
-  /** Only for a port of a bond: its own address. `mac` is then the address of the bond. */
-  readonly portMac: string | undefined
-}
-
-/**
- * The permanent MAC addresses of the network cards. A machine that is simulated with a network namespace has no card.
- * In that case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at
- * every start.
- */
-async function readMacs(directory: string): Promise<string[]> {
-  const names = await readdir(directory).catch(() => [])
-  const interfaces = await Promise.all(
-    names
-      .filter((name) => !name.startsWith('jgd-'))
-      .map((name) => readInterface(path.join(directory, name))),
-  )
-  const usable = interfaces.filter(({ mac }) => isMac(mac))
-  const cards = usable.filter(({ hasDevice, assignType }) => hasDevice && assignType === '0')
-  const assigned = usable.filter(
-    ({ assignType, isBridgeOrBond }) => assignType === '3' && !isBridgeOrBond,
-  )
-  const ports = usable.flatMap(({ hasDevice, portMac }) => (hasDevice ? (portMac ?? []) : []))
-  const permanent = [...cards.map(({ mac }) => mac), ...ports]
-  const macs = permanent.length > 0 ? permanent : assigned.map(({ mac }) => mac)
-  return [...new Set(macs)].toSorted()
-}
-
-async function readInterface(directory: string): Promise<Interface> {
-  const at = (name: string): string => path.join(directory, name)
-  const [portMac, mac, assignType, hasDevice, ...bridgeFiles] = await Promise.all([
-    firstLine(at('bonding_slave/perm_hwaddr')),
-    firstLine(at('address')),
-    firstLine(at('addr_assign_type')),
-    fileExists(at('device')),
-    fileExists(at('bridge')),
-    fileExists(at('bonding')),
-    fileExists(at('master')),
-  ])
-  return {
-    mac: mac?.toLowerCase() ?? '',
-    assignType: assignType ?? '',
-    portMac: portMac?.toLowerCase(),
-    hasDevice,
-    isBridgeOrBond: bridgeFiles.includes(true),
-  }
-}
-
-const isMac = (text: string): boolean =>
-  /^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/.test(text) && text !== '00:00:00:00:00:00'
-
-async function firstLine(file: string): Promise<string | undefined> {
-  try {
-    return (await readFile(file, 'utf8')).split('\n', 1)[0]?.trim()
-  } catch {
-    // The fact is unknown: the firmware has no SMBIOS, or only root may read the file.
-    return undefined
-  }
-}
-
-async function fileExists(file: string): Promise<boolean> {
-  return stat(file).then(
-    () => true,
-    () => false,
-  )
 }

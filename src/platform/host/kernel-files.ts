@@ -24,3 +24,10 @@ export async function readKernelFile(file: string): Promise<string> {
     closeSync(descriptor)
   }
 }
+
+/** Undefined if the fact is unknown: the firmware has no SMBIOS, for example, or only root may read the file. */
+export const firstLine = (file: string): Promise<string | undefined> =>
+  readKernelFile(file).then(
+    (text) => text.split('\n', 1)[0]?.trim(),
+    () => undefined,
+  )

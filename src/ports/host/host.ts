@@ -77,7 +77,7 @@ export interface HostFacts {
   readonly smbiosUuid: string | undefined
   /** The SMBIOS serial number. Absent when there is none. */
   readonly serial?: string
-  /** Permanent MAC addresses, lower-case with colons, sorted. */
+  /** Permanent MAC addresses, lower-case with colons, in the order of `rankCards`. */
   readonly macs: readonly string[]
   readonly bootId: string
   readonly cpus: number

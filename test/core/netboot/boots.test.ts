@@ -357,6 +357,7 @@ t.test('each problem is detected when its stage lasts too long', (t) => {
   const diskStart = stage('disk', 'done')
   const otherStart = stage('other-system', 'done', { subject: 'rescue' })
   const stuck: readonly Boot[] = [
+    stage('unsupported', 'failed', { subject: 'uefi-arm64' }),
     stage('address', 'running', { subject: 'firmware' }),
     stage('address', 'failed', { subject: 'firmware', detail: 'JGD_POOL_FULL' }),
     stage('address', 'failed', { subject: 'firmware', detail: 'JGD_NO_QUORUM' }),

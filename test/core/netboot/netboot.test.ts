@@ -1,7 +1,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto'
 import t from 'tap'
 import { formatUuid, parseMac, parseUuid } from '../../../src/core/netboot/hardware.ts'
-import { sameMachineUuid, uuidFromOption97 } from '../../../src/core/netboot/hardware.ts'
+import { uuidForms, uuidFromOption97 } from '../../../src/core/netboot/hardware.ts'
 import type { Mac, Uuid } from '../../../src/core/netboot/hardware.ts'
 import { broadcastAddress, formatIpv4, isHostIn } from '../../../src/base/network/ipv4.ts'
 import { networkAddress, parseIpv4 } from '../../../src/base/network/ipv4.ts'
@@ -43,8 +43,11 @@ t.test('MAC addresses and UUIDs are parsed, formatted and compared', (t) => {
   t.equal(parseUuid('f'.repeat(32)), undefined)
   t.equal(uuidFromOption97(new Uint8Array(17).fill(5)), undefined, 'the type byte is not 0')
   const swapped = '00eeffc0221144335566778899aabbcc'
-  t.ok(sameMachineUuid(uuid, swapped as Uuid), 'the byte order of SMBIOS also matches')
-  t.notOk(sameMachineUuid(uuid, `${uuid.slice(0, 31)}d` as Uuid))
+  t.same(
+    uuidForms(uuid),
+    [uuid, swapped as Uuid].map(formatUuid),
+    'the byte order of SMBIOS also matches',
+  )
   t.end()
 })
 

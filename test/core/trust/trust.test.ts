@@ -1,5 +1,6 @@
 import t from 'tap'
 import { clusterId, machineId } from '../../../src/base/ids.ts'
+import { usableUuid } from '../../../src/base/machines/identity.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type {
   AdmissionRecord,
@@ -23,7 +24,7 @@ import {
   renewalReason,
   checkCertificate,
 } from '../../../src/core/trust/certificate.ts'
-import { lowestMac, machineIdCandidates, usableUuid } from '../../../src/core/trust/machine-id.ts'
+import { machineIdCandidates, newMachineIds } from '../../../src/core/trust/machine-id.ts'
 import { decideRedemption } from '../../../src/core/trust/redemption.ts'
 import { checkApiToken, checkJoinToken } from '../../../src/core/trust/token-check.ts'
 import {
@@ -80,7 +81,7 @@ const machine = (status: MachineRecord['status'], keyHash: string): MachineRecor
 const requestWithNonce = (overrides: Partial<AdmissionRequest> = {}): AdmissionRequest => ({
   proof: { kind: 'nonce', policy: 'sticky', mayVote: false },
   keyHash: key('2'),
-  macs,
+  hardware: { smbiosUuid: undefined, macs },
   admission: undefined,
   machine: undefined,
   ...overrides,
@@ -110,8 +111,16 @@ t.test('the machine id is the SMBIOS UUID, unless that is unusable', async (t) =
     t.same(machineIdCandidates({ smbiosUuid: junk, macs: [mac] }), [byMac])
   }
   t.same(machineIdCandidates({ smbiosUuid: undefined, macs: [] }), [])
-  const cards = ['52:54:00:00:00:09', '00:00:00:00:00:00', '01:00:5e:00:00:01', '02:00:00:00:00:01']
-  t.equal(lowestMac(cards), '02:00:00:00:00:01', 'all-zero and multicast addresses are ignored')
+  const cards = {
+    smbiosUuid: '',
+    macs: [mac, '00:00:00:00:00:00', '01:00:5e:00:00:01', '02:00:00:00:00:01'],
+  }
+  t.same(
+    machineIdCandidates(cards),
+    [byMac, '6a616e676164616d6163020000000001'],
+    'all-zero and multicast addresses are ignored',
+  )
+  t.same(newMachineIds(cards), [byMac], 'only the main card gives a new id')
 })
 
 t.test('a formatted token parses back, and malformed text is rejected', async (t) => {
@@ -308,7 +317,11 @@ t.test('a live machine never enrols again under another key', async (t) => {
 })
 
 t.test('two machines with one UUID: the second gets its id from its MAC address', async (t) => {
-  const other = { admission: joinedAdmission(), macs: ['52:54:00:00:00:99'] }
+  const smbiosUuid = '4c4c4544-0042-3510-8051-b7c04f4d3732'
+  const other = {
+    admission: joinedAdmission({ uuid: smbiosUuid }),
+    hardware: { smbiosUuid, macs: ['52:54:00:00:00:99'] },
+  }
   t.same(decideAdmission(requestWithNonce(other)), { kind: 'otherHardware' })
   t.same(decideAdmission(requestWithToken(other)), { kind: 'otherHardware' })
 })

@@ -1,14 +1,17 @@
 /** Machines on a different subnet from the boot node, behind a router that relays their DHCP requests. */
 import t from 'tap'
 import type { Test } from 'tap'
-import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
+import { fromHex } from '../../../src/base/encoding/bytes.ts'
+import { formatIpv4, formatSubnet, type Ipv4 } from '../../../src/base/network/ipv4.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
+import { option } from '../../../src/core/netboot/dhcp/options.ts'
+import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
 import type { SubnetRecord } from '../../../src/core/records/schemas/boot.ts'
 import { openKnownServers } from '../../../src/node/boot/known-servers.ts'
 import { ip, ipxe, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { makeRelayedSubnet } from './boot-link.ts'
-import { bootLink, quietLog, runLoopTurns, simulatedLink } from './simulated-link.ts'
+import { bootLink, quietLog, runLoopTurns, simulatedLink, unconfigured } from './simulated-link.ts'
 
 const relay = { address: '10.5.0.1', port: 67 }
 const giaddr = ip(relay.address)
@@ -62,6 +65,44 @@ t.test(
     t.equal(await lease({}), direct)
   },
 )
+
+/** Option 82 with the sub-options for link selection (RFC 3527) and for the server identifier (RFC 5107). */
+const overridingRelay = [option.relayAgent, fromHex('05040a0500000b040a050001')] as const
+const serverOf = ([reply]: readonly DhcpPacket[]): string =>
+  `${reply?.messageType} ${reply?.options.get(option.serverIdentifier)?.join('.')}`
+const requestAtRelay = (address: string) =>
+  ({
+    type: 'request',
+    giaddr,
+    extraOptions: [requestedIpOption(address), serverIdOption(relay.address), overridingRelay],
+  }) as const
+
+t.test('a relay that asks for it is named as the server', async (t) => {
+  const { events, send } = await makeLink(t)
+  const relayed = { giaddr, extraOptions: [overridingRelay] }
+  t.same(await send(requestAtRelay('10.5.0.40'), relay), [], 'another node may have offered it')
+  const offers = await send({ type: 'discover', client: ipxe, ...relayed }, relay)
+  t.equal(serverOf(offers), 'offer 10.5.0.1')
+  t.equal(offers[0]?.siaddr, bootLink.address, 'the boot files still come from the node')
+  const address = offers[0]?.yiaddr ?? giaddr
+  t.equal(serverOf(await send(requestAtRelay(formatIpv4(address)), relay)), 'ack 10.5.0.1')
+  const renew = (ciaddr: Ipv4) => send({ type: 'request', ciaddr, ...relayed }, relay)
+  t.equal(serverOf(await renew(address)), 'ack 10.5.0.1')
+  t.equal(serverOf(await renew(ip('10.5.0.2'))), 'nak 10.5.0.1')
+  t.same(events, [])
+  t.same(await send(requestAtRelay('10.5.0.2'), relay), [], 'the offer of another server')
+  t.same(events, ['10.5.0.1 serves 10.5.0.0/24'])
+  const direct = await send({ type: 'discover', extraOptions: [overridingRelay] }, unconfigured)
+  t.equal(serverOf(direct), 'offer 10.77.0.10', 'only a configured relay may ask')
+})
+
+t.test('beside another DHCP server, a relay that names itself stands for that one', async (t) => {
+  const { boots, bindings, send } = await makeLink(t, 'proxy')
+  const relayed = { client: ipxe, giaddr, extraOptions: [overridingRelay] }
+  t.equal(serverOf(await send({ type: 'discover', ...relayed }, relay)), 'offer 10.77.0.10')
+  t.same(await send(requestAtRelay('10.5.0.40'), relay), [])
+  t.same(boots.machineAt(ip('10.5.0.40'), bindings), { mac, hasForeignAddress: true })
+})
 
 t.test('an unconfigured relay is reported once', async (t) => {
   const { events, send } = await makeLink(t)

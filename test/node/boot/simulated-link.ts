@@ -101,7 +101,12 @@ const fixedOptions = {
 type SimulatedLinkChanges = Partial<
   Pick<
     DhcpServerOptions,
-    'cluster' | 'relayedSubnets' | 'knownServers' | 'onForeignServer' | 'onUnknownRelay'
+    | 'cluster'
+    | 'relayedSubnets'
+    | 'knownServers'
+    | 'onForeignServer'
+    | 'onUnknownRelay'
+    | 'onBootStep'
   >
 >
 

@@ -1,6 +1,10 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
-import { writeHardware, checkAndRecordHardware } from '../../../src/node/enrol/hardware.ts'
+import {
+  writeHardware,
+  checkAndRecordHardware,
+  checkHardware,
+} from '../../../src/node/enrol/hardware.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
 
 const id = machineId('4f1c5bd20f3a4b529d7e1c2b3a4d5e6f')
@@ -41,4 +45,22 @@ t.test('a card that is missing at one start is still known at the next', async (
   }
   const other = { smbiosUuid: undefined, macs: ['52:54:00:00:00:03'] }
   await t.rejects(checkAndRecordHardware(disk, id, other), { code: 'JGD_OTHER_HARDWARE' })
+})
+
+t.test('without recorded hardware, only an id from a UUID identifies the hardware', async (t) => {
+  const disk = directoryDisk(t.testdir())
+  await checkHardware(disk, id, ownHardware)
+  await t.rejects(checkHardware(disk, id, otherHardware), { code: 'JGD_OTHER_HARDWARE' })
+  await checkHardware(disk, machineId('6a616e676164616d6163525400000001'), otherHardware)
+})
+
+t.test('a copy is refused on a machine that has the same UUID and a same card', async (t) => {
+  const disk = directoryDisk(t.testdir())
+  const shared = '00:1a:ca:ff:ff:02'
+  const original = { ...ownHardware, serial: 'S1', macs: [...ownHardware.macs, shared] }
+  await checkAndRecordHardware(disk, id, original)
+  // At this start the network is not up yet, so the lowest address ranks first.
+  await checkAndRecordHardware(disk, id, { ...original, macs: original.macs.toSorted() })
+  const twin = { ...original, serial: 'S2', macs: [...otherHardware.macs, shared] }
+  await t.rejects(checkAndRecordHardware(disk, id, twin), { code: 'JGD_OTHER_HARDWARE' })
 })

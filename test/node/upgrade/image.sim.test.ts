@@ -72,9 +72,7 @@ async function listImages(cluster: SimulatedCluster): Promise<readonly string[]>
 
 /** The name of the image that a boot node would give the machine now. */
 function imageToBoot(cluster: SimulatedCluster, machine: SimulatedMachine): Promise<string> {
-  const reading = readImageToBoot(cluster.leader!.store, 'jangada', {
-    mac: machine.facts().macs[0]!,
-  })
+  const reading = readImageToBoot(cluster.leader!.store, 'jangada', [machine.id])
   return cluster.time.runUntilSettled(reading, timeoutMs)
 }
 

@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import t from 'tap'
 import { nameProcess, readHostFacts, systemHost } from '../../../src/platform/host/host.ts'
+import { readBootCardMac } from '../../../src/platform/host/network-cards.ts'
 
 /**
  * Network interfaces as in /sys/class/net. `addr_assign_type` is 0 for a permanent address, 1 for a random
@@ -35,6 +36,29 @@ t.test('a machine is identified by its network cards, not by its bridges', async
   t.same(facts.macs, ['52:54:00:ab:00:01', '52:54:00:ab:00:02'])
   t.equal(facts.smbiosUuid, '4c4c4544-0000-1000-8000-000000000001')
   t.match(facts, { bootId: 'b-1', kernel: '6.1.0', cgroupVersion: 2 })
+})
+
+t.test('the card that booted comes first, and an idle USB card is left out', async (t) => {
+  const onUsb = (address: string) => ({
+    ...networkCard(address),
+    device: { subsystem: t.fixture('symlink', '../../../../bus/usb') },
+  })
+  const net = {
+    eth0: networkCard('3c:ec:ef:83:00:62'),
+    eth1: networkCard('3c:ec:ef:83:00:63'),
+    // Supermicro's BMC.
+    usb0: onUsb('b0:3a:f2:b6:05:9f'),
+    // A dock with MAC pass-through, in a bridge.
+    eth2: { ...onUsb('10:65:30:00:00:01'), addr_assign_type: '2\n', master: {} },
+  }
+  const proc = { cmdline: 'quiet BOOTIF=01-3C-EC-EF-83-00-63\n' }
+  const root = t.testdir({ sys: { class: { net }, bus: { usb: {} } }, proc })
+  const { macs } = await readHostFacts(root)
+  t.same(macs, ['3c:ec:ef:83:00:63', '3c:ec:ef:83:00:62', '10:65:30:00:00:01'])
+  t.equal(await readBootCardMac(root), '3c:ec:ef:83:00:63')
+  writeFileSync(`${root}/proc/cmdline`, 'BOOTIF=01-52-52-52-52-52-52\n')
+  t.equal(await readBootCardMac(root), undefined, 'no card has the address of the firmware')
+  t.notMatch((await readHostFacts(root)).macs.join(), '52:52')
 })
 
 t.test('the cards of a bond keep their own MAC addresses', async (t) => {

@@ -86,7 +86,8 @@ t.test('a boot node knows the disk and the labels of a booting machine', async (
   t.same(await decide(t, uuid, known), recognised, 'GRUB')
   t.same(await decide(t, uuidInDhcp, known), recognised, 'iPXE')
   t.same(await decide(t, '', known), recognised, 'firmware that sends no UUID')
-  t.same(await decide(t, otherUuids[0]!, known), recognised, 'a new mainboard')
+  const withMainCard = approvedAdmission({ uuid, macs: [mac, lowerMac] })
+  t.same(await decide(t, otherUuids[0]!, withMainCard), recognised, 'a new mainboard')
   const withoutUuid = approvedAdmission({ uuid: '', macs: [lowerMac, mac] })
   t.same(await decide(t, '', withoutUuid), recognised, 'an id from a different network card')
 })
@@ -94,6 +95,8 @@ t.test('a boot node knows the disk and the labels of a booting machine', async (
 t.test('a boot node does not confuse machines that share a UUID or a network card', async (t) => {
   const unknown = { drives: 0, profile: 'default' }
   t.same(await decide(t, uuid, approvedAdmission({ uuid, macs: [lowerMac] })), unknown)
+  const withDock = approvedAdmission({ uuid, macs: [lowerMac, mac] })
+  t.same(await decide(t, otherUuids[0]!, withDock), unknown, 'the dock of another machine')
   const known = approvedAdmission({ uuid, macs: [mac] })
   const other = pendingAdmission({ uuid: otherUuids[0]!, macs: [mac] }, 2)
   t.same(await decide(t, uuidInDhcp, known, other), recognised)

@@ -16,11 +16,12 @@ const timeMs = Type.Number({ minimum: 0 })
 
 const stageSchema = Type.Object({
   /**
-   * `address`: DHCP. `file`: a download. `script`: the boot script for iPXE or GRUB. `system`: the initramfs hands
+   * `unsupported`: no loader runs on the machine. `address`: DHCP. `file`: a download. `script`: the boot script for iPXE or GRUB. `system`: the initramfs hands
    * over to systemd. `disk`: the machine starts from its own disk, as its boot profile says. `other-system`: it has
    * started an image that does not join the cluster. `admission`: the machine asks to join. `member`: it has joined.
    */
   kind: Type.Enum([
+    'unsupported',
     'address',
     'file',
     'script',
@@ -31,7 +32,7 @@ const stageSchema = Type.Object({
     'member',
   ]),
   /**
-   * For `address`, the kind of DHCP client. For `file`, the file name. For `script` and `other-system`, the name of the
+   * For `unsupported`, the platform. For `address`, the kind of DHCP client. For `file`, the file name. For `script` and `other-system`, the name of the
    * image, but only if that image does not join the cluster. Empty for other kinds.
    */
   subject: Type.String({ maxLength: 128 }),
@@ -56,6 +57,8 @@ export const silentMsMax = 600_000
 export const bootSchema = Type.Object({
   /** Identifies the machine in output and in suggested commands, until the machine has asked to join. */
   mac: Type.String({ pattern: macPattern }),
+  /** The `Platform` that the machine's firmware named last. */
+  platform: Type.Optional(Type.String({ pattern: '^[a-z0-9-]{1,32}$' })),
   /** In the order in which they began. Never empty. */
   stages: Type.Array(stageSchema, { minItems: 1, maxItems: stagesMax }),
   /** The final stage of each earlier boot, oldest first. */
@@ -63,6 +66,7 @@ export const bootSchema = Type.Object({
 })
 export interface Boot {
   readonly mac: string
+  readonly platform?: string
   readonly stages: readonly BootStage[]
   readonly earlierEnds: readonly BootStage[]
 }
@@ -85,11 +89,17 @@ export function applyBootStep(
 ): Boot | undefined {
   const change = changeOf(step)
   if (!belongsToBoot(known, change, atMs)) return known
-  if (known === undefined) return { mac, stages: [newStage(change, atMs)], earlierEnds: [] }
-  if (beginsBoot(known, change, atMs)) {
-    return { mac, stages: [newStage(change, atMs)], earlierEnds: failedEnds(known, change, atMs) }
+  const platform = ('platform' in step ? step.platform : undefined) ?? known?.platform
+  const machine = { mac, ...(platform !== undefined && { platform }) }
+  if (known === undefined || beginsBoot(known, change, atMs)) {
+    const earlierEnds = known === undefined ? [] : failedEnds(known, change, atMs)
+    return { ...machine, stages: [newStage(change, atMs)], earlierEnds }
   }
-  return { ...known, stages: withOtherSystem(withChange(known.stages, change, atMs), atMs) }
+  return {
+    ...known,
+    ...machine,
+    stages: withOtherSystem(withChange(known.stages, change, atMs), atMs),
+  }
 }
 
 /** Computes `earlierEnds` for a new boot. `boot` is the previous boot, and `next` is the new boot's first change. */
@@ -140,7 +150,6 @@ const isOutsideCluster = (kind: BootStage['kind']): boolean =>
 const clientNames: Readonly<Record<DhcpClient['kind'], string>> = {
   pxe: 'firmware',
   'uefi-http': 'firmware',
-  'unknown-firmware': 'firmware',
   ipxe: 'iPXE',
   os: 'system',
 }
@@ -159,6 +168,8 @@ function changeOf(step: BootStep): StageChange {
         detail: 'JGD_FOREIGN_DHCP',
         startsAttempt: false,
       }
+    case 'no-loader':
+      return { kind: 'unsupported', subject: step.platform, state: 'failed', startsAttempt: true }
     case 'file-begin':
       return { kind: 'file', subject: step.file, state: 'running', startsAttempt: true }
     case 'file-end': {
@@ -221,7 +232,8 @@ function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: numbe
   if (known === undefined || isSilent(known, atMs)) return false
   // During a slow download, the initramfs requests its address again. The download is still the current stage.
   const { kind, state } = currentStage(known)
-  return kind !== 'file' || state === 'done'
+  // A machine that got no loader starts a system of its own.
+  return kind !== 'unsupported' && (kind !== 'file' || state === 'done')
 }
 
 const isSilent = (boot: Boot, atMs: number): boolean => atMs - lastMsOf(boot) > silentMsMax
@@ -297,7 +309,10 @@ export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot
   const earlierEnds = [first, ...others]
     .map((boot) => boot.earlierEnds)
     .reduce((longest, next) => (next.length > longest.length ? next : longest))
-  return { ...(merged ?? first), earlierEnds }
+  const platform = [first, ...others]
+    .toSorted((a, b) => lastMsOf(b) - lastMsOf(a))
+    .find((boot) => boot.platform !== undefined)?.platform
+  return { ...(merged ?? first), ...(platform !== undefined && { platform }), earlierEnds }
 }
 
 /**
@@ -409,11 +424,15 @@ export function stageText({ kind, subject, state, tries }: BootStage): string {
   return `${texts[state]}${times}`
 }
 
+const inEveryState = (text: string) => ({ running: text, done: text, failed: text })
+
 function stageTexts(
   kind: BootStage['kind'],
   subject: string,
 ): Readonly<Record<BootStage['state'], string>> {
   switch (kind) {
+    case 'unsupported':
+      return inEveryState(`gets no boot loader for ${subject}`)
     case 'address':
       return {
         running: `${subject} requests an address`,
@@ -438,14 +457,10 @@ function stageTexts(
         done: 'starts the system',
         failed: 'cannot start the system',
       }
-    case 'disk': {
-      const text = 'starts from its own disk'
-      return { running: text, done: text, failed: text }
-    }
-    case 'other-system': {
-      const text = `has started ${subject}, which does not join the cluster`
-      return { running: text, done: text, failed: text }
-    }
+    case 'disk':
+      return inEveryState('starts from its own disk')
+    case 'other-system':
+      return inEveryState(`has started ${subject}, which does not join the cluster`)
     case 'admission':
       return { running: 'waits for admission', done: 'is admitted', failed: 'may not join' }
     case 'member':

@@ -41,6 +41,14 @@ const temporaryCodes = ['JGD_NO_QUORUM', 'JGD_NOT_LEADER', 'JGD_OUTCOME_UNKNOWN'
 /** The first rule that matches applies. */
 export const problemRules: readonly ProblemRule[] = [
   {
+    symptom: 'gets no boot loader for its platform',
+    cause: 'Jangada boots only x86-64 processors, with BIOS or 64-bit UEFI',
+    remedy:
+      'on such a processor, change the boot mode in the firmware; otherwise switch off its network boot',
+    matches: (stage) => stage.kind === 'unsupported',
+    afterSeconds: 0,
+  },
+  {
     symptom: 'requests an address again and again, and takes none',
     cause: 'another DHCP server answers on the link, or the switch port does not forward yet',
     remedy:

@@ -1,11 +1,13 @@
 /** The steps that a boot node observes while a machine boots. `boot.ts` turns these steps into stages. */
 import type { ErrorCode } from '../../../base/errors.ts'
-import type { DhcpClient } from '../dhcp/client.ts'
+import type { DhcpClient, Platform } from '../dhcp/client.ts'
 import type { Mac } from '../hardware.ts'
 
 /** Firmware, iPXE and the system each send their own DHCP requests. */
 interface ClientStep {
   readonly client: DhcpClient['kind']
+  /** Firmware and iPXE name it. */
+  readonly platform?: Platform | undefined
 }
 
 /**
@@ -27,6 +29,8 @@ export type BootStep =
   | (ClientStep & { readonly kind: 'no-offer'; readonly code: ErrorCode })
   /** The machine took the offer of another DHCP server. */
   | (ClientStep & { readonly kind: 'other-server' })
+  /** The machine got no reply, because nothing that this node serves runs on it. */
+  | { readonly kind: 'no-loader'; readonly platform: Platform }
   | { readonly kind: 'file-begin'; readonly file: string }
   | { readonly kind: 'file-end'; readonly file: string; readonly complete: boolean }
   /** `otherSystem`: the name of an image whose machines do not join the cluster. */

@@ -7,48 +7,45 @@ import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { option, readEncapsulated } from './options.ts'
 import type { Options } from './options.ts'
 
-/** The firmware and processor that a network loader must be built for. */
-export type Platform = 'bios' | 'uefi-ia32' | 'uefi-x64' | 'uefi-arm32' | 'uefi-arm64'
+/**
+ * The platforms, with their values of option 93 (IANA "Processor Architecture Types"). An erratum of RFC 4578 swapped 7
+ * and 9, so x64 firmware sends either. Most platforms have a further number for HTTP boot.
+ */
+const architectureTypes = {
+  bios: [0],
+  'uefi-ia32': [6, 15],
+  'uefi-x64': [7, 9, 16],
+  'uefi-arm32': [10, 18],
+  'uefi-arm64': [11, 19],
+  'uefi-riscv32': [25, 26],
+  'uefi-riscv64': [27, 28],
+  'uefi-loongarch64': [39, 40],
+  'u-boot-arm32': [21, 23],
+  'u-boot-arm64': [22, 24],
+  'raspberry-pi': [41],
+}
+
+/** The firmware and processor that a network loader must be built for. One without a name has its number. */
+export type Platform = keyof typeof architectureTypes | `type-${number}`
 
 export type DhcpClient =
-  | { readonly kind: 'pxe'; readonly platform: Platform }
-  | { readonly kind: 'uefi-http'; readonly platform: Platform }
-  | { readonly kind: 'ipxe' }
-  /** Firmware of an architecture without a known loader. */
-  | { readonly kind: 'unknown-firmware'; readonly architecture: number }
-  | { readonly kind: 'os' }
-
-/**
- * The platforms by the value of option 93 (IANA "Processor Architecture Types"). An erratum of RFC
- * 4578 swapped 7 and 9, so x64 firmware sends either. 15, 16, 18 and 19 are the numbers for UEFI
- * HTTP.
- */
-const platformOfArchitecture: ReadonlyMap<number, Platform> = new Map([
-  [0, 'bios'],
-  [6, 'uefi-ia32'],
-  [7, 'uefi-x64'],
-  [9, 'uefi-x64'],
-  [10, 'uefi-arm32'],
-  [11, 'uefi-arm64'],
-  [15, 'uefi-ia32'],
-  [16, 'uefi-x64'],
-  [18, 'uefi-arm32'],
-  [19, 'uefi-arm64'],
-])
+  | { readonly kind: 'pxe' | 'uefi-http'; readonly platform: Platform }
+  /** The initramfs imitates iPXE, and names no platform. */
+  | { readonly kind: 'ipxe'; readonly platform: Platform | undefined }
+  | { readonly kind: 'os'; readonly platform?: undefined }
 
 /** iPXE's numbers for the features of a build (`src/include/ipxe/features.h` in iPXE). */
 const ipxeFeature = { http: 19, bzImage: 24, efi: 36 } as const
 
 export function classifyClient(options: Options): DhcpClient {
-  if (isCapableIpxe(options)) return { kind: 'ipxe' }
+  const platform = platformOf(options)
+  if (isCapableIpxe(options)) return { kind: 'ipxe', platform }
+  if (platform === undefined) return { kind: 'os' }
   const vendorClass = fromUtf8(options.get(option.vendorClass) ?? new Uint8Array())
-  const architecture = architectureOf(options)
-  if (architecture === undefined) return { kind: 'os' }
-  const isPxe = vendorClass.startsWith('PXEClient')
-  if (!isPxe && !vendorClass.startsWith('HTTPClient')) return { kind: 'os' }
-  const platform = platformOfArchitecture.get(architecture)
-  if (platform === undefined) return { kind: 'unknown-firmware', architecture }
-  return { kind: isPxe ? 'pxe' : 'uefi-http', platform }
+  if (vendorClass.startsWith('HTTPClient')) return { kind: 'uefi-http', platform }
+  // U-Boot says `PXEClient` only in a later request, which looks like that of UEFI.
+  const isFirmware = vendorClass.startsWith('PXEClient') || platform.startsWith('u-boot')
+  return isFirmware ? { kind: 'pxe', platform } : { kind: 'os' }
 }
 
 /**
@@ -61,11 +58,16 @@ export function observedClient(options: Options): DhcpClient['kind'] {
   return kind === 'ipxe' && vendorClass.startsWith('udhcp') ? 'os' : kind
 }
 
-/** Returns the first 16-bit number of option 93. Firmware sends its own architecture first. */
-function architectureOf(options: Options): number | undefined {
+/** Reads the first 16-bit number of option 93. Firmware sends its own architecture first. */
+function platformOf(options: Options): Platform | undefined {
   const value = options.get(option.clientArchitecture)
   if (value === undefined || value.length < 2) return undefined
-  return ((value[0] as number) << 8) | (value[1] as number)
+  const type = ((value[0] as number) << 8) | (value[1] as number)
+  // The boot loader of a Raspberry Pi 4 or 5 claims to be a BIOS, but its UUID begins with the model.
+  const model = String.fromCharCode(...(options.get(option.clientMachineId)?.subarray(1, 5) ?? []))
+  if (type === 0 && /^RPi\d$/.test(model)) return 'raspberry-pi'
+  const [name] = Object.entries(architectureTypes).find(([, types]) => types.includes(type)) ?? []
+  return (name as Platform | undefined) ?? `type-${type}`
 }
 
 /**

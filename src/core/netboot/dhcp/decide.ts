@@ -7,7 +7,7 @@ import { classifyClient, observedClient } from './client.ts'
 import type { LinkContext, MachineDhcpState } from './link.ts'
 import { option } from './options.ts'
 import type { DhcpPacket } from './packet.ts'
-import { addressReply, bootResponse, nakReply, proxyReply } from './reply.ts'
+import { addressReply, bootResponse, nakReply, proxyReply, serverIdentifierFor } from './reply.ts'
 import type { Destination, Reply } from './reply.ts'
 
 export type Decision =
@@ -53,7 +53,7 @@ const noReply = (reason: NoReplyReason): Decision => ({ kind: 'no-reply', reason
  * have passed `findClientSubnet`.
  */
 export function decide(packet: DhcpPacket, link: LinkContext, view: MachineDhcpState): Decision {
-  const server = ipv4FromBytes(packet.options.get(option.serverIdentifier))
+  const server = chosenServer(packet, link, view)
   if (server !== undefined && server !== unspecified && !link.servers.includes(server)) {
     return { kind: 'foreign-server', server, mac: packet.mac, address: chosenAddress(packet) }
   }
@@ -81,6 +81,22 @@ export function decide(packet: DhcpPacket, link: LinkContext, view: MachineDhcpS
     default:
       return assertNever(packet.messageType)
   }
+}
+
+/**
+ * The server that the packet names. A relay that is named instead stands for all servers behind it, so only the requested
+ * address shows whose offer the client has taken.
+ */
+function chosenServer(
+  packet: DhcpPacket,
+  link: LinkContext,
+  { binding }: MachineDhcpState,
+): Ipv4 | undefined {
+  const server = ipv4FromBytes(packet.options.get(option.serverIdentifier))
+  if (server !== serverIdentifierFor(packet, link)) return server
+  const address = chosenAddress(packet)
+  const isOtherOffer = binding !== undefined && address !== undefined && address !== binding.address
+  return isOtherOffer ? server : link.ownAddress
 }
 
 /**

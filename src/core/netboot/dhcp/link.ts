@@ -23,7 +23,7 @@ export type DhcpMode = 'full' | 'proxy'
 
 export interface LinkContext extends NetworkSettings {
   readonly mode: DhcpMode
-  /** The boot node's address, used in every response for siaddr, option 54 (server identifier) and the host in URLs. */
+  /** The boot node's address, for siaddr, the host in URLs and, unless a relay overrides it, option 54. */
   readonly ownAddress: Ipv4
   /** The subnet of the client. The boot node is on a different subnet if a relay has forwarded the packet. */
   readonly subnet: Subnet

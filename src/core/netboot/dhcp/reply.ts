@@ -8,6 +8,7 @@ import { formatUuid, uuidFromOption97 } from '../hardware.ts'
 import {
   broadcastAddress,
   formatIpv4,
+  ipv4FromBytes,
   ipv4ToBytes,
   isHostIn,
   limitedBroadcast,
@@ -76,8 +77,6 @@ export function bootResponse(
   switch (client.kind) {
     case 'os':
       return 'no-boot'
-    case 'unknown-firmware':
-      return 'no-loader'
     case 'pxe': {
       const file = view.loaders[client.platform]
       if (file === undefined) return 'no-loader'
@@ -101,6 +100,9 @@ export function bootResponse(
       return { file: base + file, vendorClass, ...rest }
     }
     case 'ipxe': {
+      // iPXE needs no loader, but could not start the kernel either.
+      if (client.platform !== undefined && view.loaders[client.platform] === undefined)
+        return 'no-loader'
       const uuid = uuidFromOption97(packet.options.get(option.clientMachineId))
       const query = `mac=${packet.mac}${uuid === undefined ? '' : `&uuid=${formatUuid(uuid)}`}`
       const isProxy = link.mode === 'proxy'
@@ -140,7 +142,7 @@ export function addressReply(
     yiaddr: yiaddr ?? unspecified,
     ...bootFields(boot, ownAddress),
     options: [
-      ...messageOptions(message, ownAddress),
+      ...messageOptions(message, serverIdentifierFor(packet, link)),
       ...(yiaddr === undefined ? [] : leaseOptions(link.leaseSeconds)),
       ...networkOptions(view, link),
       ...bootOptions(packet, boot),
@@ -209,7 +211,7 @@ export function nakReply(packet: DhcpPacket, reason: string, link: LinkContext):
     sname: '',
     file: '',
     options: [
-      ...messageOptions('nak', link.ownAddress),
+      ...messageOptions('nak', serverIdentifierFor(packet, link)),
       [option.message, utf8(reason)],
       ...echoedOptions(packet),
       ...relayOption(packet),
@@ -220,6 +222,24 @@ export function nakReply(packet: DhcpPacket, reason: string, link: LinkContext):
   return isHostIn(link.subnet, packet.ciaddr)
     ? { ...reply, alsoTo: { address: packet.ciaddr, port: clientPort } }
     : reply
+}
+
+/** The sub-option of option 82 with which a relay asks to be named as the server (RFC 5107). */
+const serverOverrideCode = 11
+
+/**
+ * Option 54 of a lease. A relay that names itself also receives the client's renewals. In proxy mode that address stands
+ * for the other DHCP server, and firmware must find this node for its boot file.
+ */
+export function serverIdentifierFor(packet: DhcpPacket, link: LinkContext): Ipv4 {
+  const mayOverride = isRelayed(packet) && link.mode === 'full'
+  return (mayOverride ? relayAddress(packet, serverOverrideCode) : undefined) ?? link.ownAddress
+}
+
+/** The address in a sub-option of option 82. */
+export function relayAddress({ options }: DhcpPacket, code: number): Ipv4 | undefined {
+  const information = options.get(option.relayAgent)
+  return ipv4FromBytes(information && readEncapsulated(information)?.get(code))
 }
 
 type OptionList = readonly (readonly [number, Uint8Array])[]

@@ -10,11 +10,10 @@
  * - Any other source must be the address that the client says it owns (`ciaddr`). The packets of a container
  *   leave its host with the host's address, so a container can at most renew its host's own lease.
  */
-import { ipv4FromBytes, isHostIn, isIn, unspecified } from '../../../base/network/ipv4.ts'
+import { isHostIn, isIn, unspecified } from '../../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../../base/network/ipv4.ts'
-import { option, readEncapsulated } from './options.ts'
 import type { DhcpPacket } from './packet.ts'
-import { clientPort, type Destination, isRelayed } from './reply.ts'
+import { clientPort, type Destination, isRelayed, relayAddress } from './reply.ts'
 
 /** A subnet whose clients reach the boot nodes through relays. */
 export interface SubnetWithRelays extends Subnet {
@@ -46,7 +45,7 @@ export function findClientSubnet<S extends Subnet>(
 ): ClientSubnet<S> {
   const refused = (fault: SenderFault): ClientSubnet<S> => ({ kind: 'refused', fault })
   if (isRelayed(packet)) {
-    const address = linkSelection(packet) ?? packet.giaddr
+    const address = relayAddress(packet, linkSelectionCode) ?? packet.giaddr
     const subnet = relayed.find((each) => isIn(each, address))
     return subnet?.relays.includes(from.address) === true
       ? { kind: 'found', subnet }
@@ -68,11 +67,8 @@ export function findClientSubnet<S extends Subnet>(
   return { kind: 'found', subnet: relayedSubnet ?? linkSubnet }
 }
 
-/** The sub-option of option 82 with an address of the client's subnet, or the subnet itself (RFC 3527). */
+/**
+ * The sub-option of option 82 with an address of the client's subnet, or the subnet itself (RFC 3527). Relays send it
+ * when `giaddr` is not on the client's subnet.
+ */
 const linkSelectionCode = 5
-
-/** Relays send the link selection sub-option when `giaddr` is not on the client's subnet. */
-function linkSelection({ options }: DhcpPacket): Ipv4 | undefined {
-  const information = options.get(option.relayAgent)
-  return ipv4FromBytes(information && readEncapsulated(information)?.get(linkSelectionCode))
-}

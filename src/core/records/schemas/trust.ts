@@ -34,6 +34,7 @@ export const admissionSchema = Type.Object({
     }),
   ),
   name: text,
+  /** The first is that of the main card (`base/machines/identity.ts`). */
   macs: Type.Array(mac, { maxItems: 64 }),
   uuid: text,
   /** The SMBIOS serial number. */

@@ -190,8 +190,8 @@ function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly
     beganMs: stage.beganMs - aheadMs,
     lastMs: stage.lastMs - aheadMs,
   })
-  return boots.map(({ mac, stages, earlierEnds }) => ({
-    mac,
+  return boots.map(({ stages, earlierEnds, ...boot }) => ({
+    ...boot,
     stages: stages.map(shift),
     earlierEnds: earlierEnds.map(shift),
   }))
@@ -234,6 +234,7 @@ function bootRow(
   const argument = admission?.machineId ?? boot.mac
   return {
     mac: boot.mac,
+    platform: boot.platform ?? null,
     machine: admission?.machineId ?? null,
     name: machine?.name ?? admission?.name ?? null,
     address: machine?.address ?? admission?.address ?? null,

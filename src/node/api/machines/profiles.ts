@@ -21,6 +21,7 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { ProfileRecord } from '../../../core/records/schemas/boot.ts'
 import { admissionsByMac } from '../../../core/trust/admission.ts'
+import { newMachineIds } from '../../../core/trust/machine-id.ts'
 import { isVersionName } from '../../../core/upgrade/image-versions.ts'
 import {
   hardwareOf,
@@ -114,8 +115,8 @@ export const profileRoutes = (context: ApiContext): Route[] => [
       responses: { 200: machineProfileResponseSchema },
     },
     handler: async ({ params: { id } }): Promise<MachineProfileResponse> => {
-      const { name, hardware } = await findHardware(context, id)
-      return machineProfile(name, await readProfileOf(context.store, hardware))
+      const { name, hardware, ids } = await findHardware(context, id)
+      return machineProfile(name, await readProfileOf(context.store, hardware, ids))
     },
   }),
 ]
@@ -240,23 +241,27 @@ async function readRows({ store }: ApiContext): Promise<readonly ProfileRow[]> {
   }))
 }
 
+interface FoundHardware {
+  readonly name: string
+  readonly hardware: MachineHardware
+  readonly ids: readonly string[]
+}
+
 /** Looks the machine up. If it has never asked to join, uses only the MAC address or UUID given in `text`. */
-async function findHardware(
-  context: ApiContext,
-  text: string,
-): Promise<{ readonly name: string; readonly hardware: MachineHardware }> {
+async function findHardware(context: ApiContext, text: string): Promise<FoundHardware> {
   const all = (await listRecords(timeSlicedReader(context), admissions, 'local')).map(
     ({ value }) => value,
   )
   const mac = parseMac(text)
   const byMac = mac && admissionsByMac(all).get(mac)
   if (mac !== undefined && byMac === undefined) {
-    return { name: mac, hardware: { macs: [mac], uuid: undefined, serial: undefined } }
+    const ids = newMachineIds({ smbiosUuid: undefined, macs: [mac] })
+    return { name: mac, hardware: { macs: [mac], uuid: undefined, serial: undefined }, ids }
   }
   const uuid = parseUuid(text)
   const isKnown = all.some(({ machineId }) => machineId === uuid)
   if (uuid !== undefined && !isKnown) {
-    return { name: text, hardware: { macs: [], uuid, serial: undefined } }
+    return { name: text, hardware: { macs: [], uuid, serial: undefined }, ids: [uuid] }
   }
   const found =
     byMac ??
@@ -264,7 +269,7 @@ async function findHardware(
       noMatch: `the cluster does not know a machine ${text}`,
       hint: 'use its MAC address, or a name from "jangada machines"',
     })
-  return { name: found.name, hardware: hardwareOf(found, found) }
+  return { name: found.name, hardware: hardwareOf(found, found), ids: [found.machineId] }
 }
 
 function machineProfile(machine: string, choice: ProfileChoice): MachineProfileResponse {

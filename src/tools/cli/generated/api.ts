@@ -629,6 +629,8 @@ export interface BlobStored {
 export interface BootRow {
   /** The MAC address of the network card that boots. */
   mac: string
+  /** Its firmware and processor architecture, such as `bios`, `uefi-x64` or `uefi-arm64`. */
+  platform: string | null
   /** The id of the machine; null until the machine has asked to join. */
   machine: string | null
   /** The name of the machine. */

@@ -16,6 +16,7 @@ const columns = (nowMs: number): readonly Column<BootRow>[] => [
   { name: 'machine', cell: nameOf },
   { name: 'mac', isExtra: true, cell: ({ mac }) => mac },
   { name: 'ip', isExtra: true, cell: ({ address }) => address ?? '' },
+  { name: 'platform', isExtra: true, cell: ({ platform }) => platform ?? '' },
   { name: 'stage', cell: ({ stage }) => stage },
   { name: 'for', cell: ({ sinceMs }) => durationText(nowMs - sinceMs) },
   {
