@@ -269,8 +269,9 @@ function checkOneMachine(
     if (replicas === 1) continue
     if (hasFixedPort(ports)) {
       service.replicas = 1
+      const advice = advise(name) || '. To run more replicas, put a proxy in front of them'
       fieldOf(service).warn(
-        `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port. To run more replicas, put a proxy in front of them`,
+        `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port${advice}`,
       )
     } else
       fieldOf(service).warn(`all ${replicas} replicas run on the same machine, because ${together}`)

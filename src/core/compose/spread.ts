@@ -225,16 +225,19 @@ export function groupsOf(
   )
 }
 
-/** Returns advice to append to the error when two services have conflicting constraints. The advice may be empty. */
-export type ConflictAdvice = (first: string, second: string) => string
+/**
+ * Returns advice to append to a message about two services that cannot share a machine. Without `second`, the message is
+ * about the replicas of `first`. The advice may be empty.
+ */
+export type ConflictAdvice = (first: string, second?: string) => string
 
-/** Advises `--spread` only if the project can be spread and the two services could then run on different machines. */
+/** Advises `--spread` only if the project can be spread and the containers could then run on different machines. */
 export const spreadAdvice =
   (project: string, root: Field, services: readonly ServicePlan[]): ConflictAdvice =>
   (first, second) => {
     const groups = groupsOf(project, services)
     const stayTogether =
-      first === second || (groups.has(first) && groups.get(first) === groups.get(second))
+      first === second || (groups.has(first) && groups.get(first) === groups.get(second ?? first))
     if (stayTogether || networkObstacles(root).length > 0) return ''
     return '. To run them on different machines, use --spread'
   }

@@ -150,6 +150,20 @@ t.test('on one machine, only one replica runs if the service publishes a fixed p
   t.end()
 })
 
+t.test('replicas on one machine get the advice to spread, if that would separate them', (t) => {
+  const warningsOf = (keys: string, other = '') =>
+    joinLines(
+      compose(
+        `services: {web: {image: a, scale: 3, ${keys}}, db: {image: a, ${other}}}\nvolumes: {data: }`,
+        { spread: false },
+      ).warnings,
+    )
+  const [port, volume] = ['ports: ["80:80"]', 'volumes: ["data:/data"]']
+  t.match(warningsOf(port), /only 1 of 3 .*--spread/)
+  t.notMatch(warningsOf(`${port}, ${volume}`, volume), /--spread/)
+  t.end()
+})
+
 t.test('a file for Swarm gets one warning about services that only Swarm restarts', async (t) => {
   const { warnings, service } = compose(`services:
     once: {image: a, restart: no}
