@@ -11,7 +11,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 
-/** Several lines are read, because the last lines may be blank. */
+/** Several lines are read, because the last lines may have no words. */
 const linesToRead = 5
 const charactersMax = 200
 /** How long to wait for the engine to send the lines. The request runs in the background, and is not retried. */
@@ -97,12 +97,12 @@ export class LastOutputLines {
 }
 
 /**
- * The last line that is not blank, without characters that would move a terminal's cursor or change its
- * colour.
+ * The last line with a letter or a digit, without characters that would move a terminal's cursor or change its
+ * colour. Many programs end an error with a line such as `^` or `}`, which explains nothing.
  */
 export function lastLineOf(text: string): string {
   const plain = text.replaceAll(/\p{Cc}\[[0-9;]*[A-Za-z]/gu, '')
   const lines = plain.split(/[\r\n]+/).map((line) => line.replaceAll(/\p{Cc}/gu, ' ').trim())
-  const last = lines.findLast((line) => line !== '') ?? ''
+  const last = lines.findLast((line) => /[\p{L}\p{N}]/u.test(line)) ?? ''
   return last.length > charactersMax ? `${last.slice(0, charactersMax)}…` : last
 }

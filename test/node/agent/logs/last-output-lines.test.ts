@@ -76,6 +76,13 @@ t.test(
   },
 )
 
+t.test('a line without words, such as the marker under an error of psql, is skipped', async (t) => {
+  const { explain, settle } = createFixture(() => outputOf('LINE 1: selct 1;', '        ^'))
+  explain('c1', 'exit code 3')
+  await settle()
+  t.equal(explain('c1', 'exit code 3'), 'exit code 3: "LINE 1: selct 1;"')
+})
+
 t.test('messages that report no failure stay as they are', async (t) => {
   const { readIds, explain, settle } = createFixture(() => outputOf('bye'))
   t.equal(explain('c1', 'exit code 0', { exitCode: 0 }), 'exit code 0')
