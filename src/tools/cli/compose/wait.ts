@@ -171,7 +171,8 @@ async function failureLines(
   node: NodeClient,
   { verdict, service = '', project: state }: ProjectStatus,
 ): Promise<readonly string[]> {
-  if (verdict === 'ready' || verdict === 'rolled-back') return []
+  if (verdict === 'ready') return []
+  if (verdict === 'rolled-back') return ['next: jangada compose logs']
   if (verdict === 'stopped') return [`${service}: another command has stopped it`]
   const { waitsFor } = { ...state.services.find((each) => each.service === service) }
   const { unit, machine, reason = 'unknown' } = { ...waitsFor }
