@@ -111,6 +111,8 @@ export const containerKeyAdvice: Readonly<Record<string, string>> = {
   'Container.AutoUpdate':
     'specify the image with a tag or digest, and submit a new version with --replace',
   'Container.EnvironmentHost': 'write each variable: Environment=NAME=value',
+  'Container.HealthOnFailure':
+    'to replace an unhealthy container, write RestartUnhealthy=true in [X-Fleet]',
   'Container.Notify': 'a unit counts as started as soon as its container runs',
   'Container.Pod': 'use MachineOf= in [X-Fleet] to share a machine',
   'Container.ReadOnlyTmpfs':
@@ -133,6 +135,10 @@ const quadletFiles: Readonly<Record<string, { readonly what: string; readonly na
   Network: { what: 'network', name: /^([^:]+)\.(?:network|container)(?::|$)/ },
   Volume: { what: 'volume', name: /^([^:/]+)\.volume(?::|$)/ },
 }
+
+/** The engine creates a missing volume by itself, but no network. */
+const createNetworkAdvice =
+  'create it with ExecStartPre=/usr/bin/docker network create NAME in [Service]'
 
 const unquoted = (value: string): string => value.replace(/^"(.*)"$/s, '$1')
 
@@ -183,7 +189,8 @@ export function refuseQuadletFiles(options: readonly LocatedOption[], report: Re
       report(
         line,
         `${key}=${value}: this is another Quadlet file, and only .container files are supported. Write the ` +
-          `name of the ${what} (Podman calls the one from that file systemd-${found})`,
+          `name of the ${what} (Podman calls the one from that file systemd-${found})` +
+          (key === 'Network' ? `, and ${createNetworkAdvice}` : ''),
       )
     }
   }

@@ -134,6 +134,10 @@ t.test('an error names the key and its line', async (t) => {
   t.match(refusals(container('Image=-d', 'Exec=b')), [/^3: "-d" is not a valid image name/])
 })
 
+t.test('the refusal of HealthOnFailure= names the key that replaces it', async (t) => {
+  t.match(refusals(container('HealthOnFailure=kill')), [/RestartUnhealthy=true/])
+})
+
 t.test('names of other Quadlet files are refused', async (t) => {
   for (const [line, reason] of [
     [
@@ -141,6 +145,7 @@ t.test('names of other Quadlet files are refused', async (t) => {
       /^3: Volume=data.volume:\/data:ro: this is another Quadlet file.*systemd-data\)/,
     ],
     ['Network=back.network:alias=db', /^3: Network=.*name of the network.*systemd-back\)/],
+    ['Network=back.network', /ExecStartPre=.*docker network create/],
     ['Network=db.container', /name of the network/],
     ['Mount=type=volume,source=data.volume,target=/d', /^3: Mount=.*systemd-data\)/],
     ['Image=web.build', /^3: Image=web.build: this is another Quadlet file.*systemd-web\)/],
