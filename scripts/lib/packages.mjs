@@ -52,6 +52,7 @@ const forTests = [
   ['stress-ng', 'stress-ng', 'uses all processors, for the bench `stability`'],
   ['openssl', 'openssl', 'the other side of the TLS tests'],
   ['curl', 'curl', 'a client that checks certificates'],
+  ['/usr/bin/python3', 'python3', 'runs two clients of Redfish'],
   ['jq', 'jq', 'commands that the documentation shows'],
   ['faketime', 'faketime', 'another date, for a second build of the binary'],
   ['zsh', 'zsh', 'completes commands in the tests of the binary'],

@@ -138,6 +138,9 @@ export const groups = [
     paths: [
       'test/etcd/',
       'test/contract/acme',
+      'test/contract/bmc',
+      'test/platform/bmc/',
+      'test/tools/cli/bmc',
       'test/daemon/certificates',
       'test/tools/image/addresses',
       'test/tools/image/bond-options',

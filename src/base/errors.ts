@@ -194,6 +194,22 @@ export const errorCodes = {
   JGD_IMAGE_MISSING: entry(404, 'import it there, or allow the pull'),
   /** The machine that has to answer this request does not answer. */
   JGD_MACHINE_UNREACHABLE: entry(502, '`jangada machines`'),
+
+  // BMCs
+  /** The BMC does not answer. */
+  JGD_BMC_SILENT: entry(
+    502,
+    'check its address, that the protocol is enabled, and that the voters reach it',
+  ),
+  /** The BMC does not know the user, or does not let the user switch the power. */
+  JGD_BMC_USER: entry(502, 'give it a user with the role Operator, and add it again'),
+  /** The BMC has another password. With Redfish, the user may also be unknown. */
+  JGD_BMC_PASSWORD: entry(502, 'add it again with the right password'),
+  /** The BMC has another certificate or system UUID than when it was added. It got no command. */
+  JGD_BMC_CHANGED: entry(502, 'if you have replaced it, remove it and add it again'),
+  /** The BMC refuses a command, does not carry it out, or gives an answer that cannot be understood. */
+  JGD_BMC_REFUSED: entry(502, 'look into the log of the BMC'),
+
   // backups
   /** The passphrase does not open the repository. */
   JGD_BACKUP_PASSPHRASE: entry(400, 'give the passphrase with which the repository was created'),

@@ -94,10 +94,11 @@ function hasPin(leaf: X509Certificate, pin: string): boolean {
   return issuerKeys(leaf, issuersSentWith(leaf)).some((key) => hashPublicKey(key) === pin)
 }
 
-function exchange(
+/** Sends one request on a connection whose server was checked. Rejects with JGD_UNREACHABLE or JGD_TOO_LARGE. */
+export function exchange(
   socket: TLSSocket,
-  target: PinnedTarget,
-  request: PinnedRequest,
+  target: Pick<PinnedTarget, 'host' | 'port'>,
+  request: Omit<PinnedRequest, 'timeoutMs'>,
   deadline: AbortSignal,
 ): Promise<PinnedResponse> {
   return new Promise((resolve, reject) => {
@@ -112,6 +113,7 @@ function exchange(
       signal: deadline,
     })
     outgoing.on('error', (error) => reject(unreachableError(target, error)))
+    outgoing.on('upgrade', () => reject(unreachableError(target, new Error('not HTTP'))))
     outgoing.on('response', (response) => {
       readBody(response, request.responseBytesMax).then((body) => {
         resolve({ status: response.statusCode ?? 0, headers: headersOf(response), body })
@@ -143,7 +145,10 @@ function headersOf(response: IncomingMessage): Record<string, string> {
   return headers
 }
 
-const unreachableError = ({ host, port }: PinnedTarget, why: unknown): JangadaError =>
+const unreachableError = (
+  { host, port }: Pick<PinnedTarget, 'host' | 'port'>,
+  why: unknown,
+): JangadaError =>
   new JangadaError('JGD_UNREACHABLE', `cannot reach ${host}:${port}: ${describeError(why)}`, {
     hint: `check the address, that a node runs there, and that its firewall allows TCP port ${port}`,
     ...(why instanceof Error ? { cause: why } : {}),
