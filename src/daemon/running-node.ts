@@ -26,6 +26,7 @@ import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
 import { ownImageMethods, workerImages } from '../node/disk-boot/worker-images.ts'
 import { NodeLogs } from '../node/logs/node-logs.ts'
 import { NodeMetrics } from '../node/metrics/node-metrics.ts'
+import { BmcCalls } from '../node/power/bmc-calls.ts'
 import { MachinePower } from '../node/power/machine-power.ts'
 import { MachineReboot } from '../node/upgrade/machine-reboot.ts'
 import { MachineUpgrade } from '../node/upgrade/machine-upgrade.ts'
@@ -42,6 +43,8 @@ import { containerBridges } from '../platform/docker/bridges.ts'
 import { udpDatagrams } from '../platform/sockets/datagrams.ts'
 import { DockerConnection } from '../platform/docker/connection.ts'
 import { readDiskSpace } from '../platform/host/limits.ts'
+import { networkBmcClient } from '../platform/bmc/client.ts'
+import { readOwnBmcAddress } from '../platform/bmc/own-address.ts'
 import { hasSystemd } from '../platform/host-units/manager.ts'
 import { NetworkAcme } from '../platform/http/acme.ts'
 import { systemNameServer } from '../platform/overlay/name-server.ts'
@@ -176,6 +179,8 @@ export class RunningNode {
   readonly #logs: NodeLogs
   readonly #names: NameService
   readonly #power: MachinePower
+  readonly #bmcs: BmcCalls
+  #proposedBmc: string | undefined
   #closeStreams: () => void = () => undefined
   /** This machine's default gateway on a link, and its name servers. */
   readonly #networkOf = pollGatewaysAndNameServers({
@@ -236,6 +241,10 @@ export class RunningNode {
       connect: (machine) => this.#startedCore().connections.openTransferTo(machine),
       ...{ clock: this.#clock, log: this.#log, signal: this.#stopController.signal },
     })
+    this.#bmcs = new BmcCalls({
+      ...{ machineId: files.machineId, clock: this.#clock, client: networkBmcClient() },
+      core: () => this.#startedCore(),
+    })
     this.#power = new MachinePower({
       machineId: files.machineId,
       core: () => this.#startedCore(),
@@ -273,7 +282,7 @@ export class RunningNode {
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,
       methods: this.#methods([nodeCalls, blobs, engine.peerImages, volumes, backups, nodeMetrics]),
-      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
+      power: { ...nodeCalls.api, machinePower: this.#power, askBmc: this.#bmcs.ask },
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
     this.#core = core
@@ -393,6 +402,11 @@ export class RunningNode {
     this.#image = await readRunningImage()
     this.#isNetbootedWithDisk = this.#durable && this.#image !== undefined
     this.#disks = await readDisks()
+    // A BMC may take seconds to answer.
+    void readOwnBmcAddress().then((address) => {
+      this.#proposedBmc = address
+      if (address !== undefined) this.#agent?.factsChanged()
+    })
     this.#name = this.#config.name ?? (await readSavedName(disk)) ?? this.#host.hostname()
   }
 
@@ -622,6 +636,7 @@ export class RunningNode {
       foreignDhcpServer: () => this.#bootService?.foreignServer(),
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
       dhcpSubnets: () => this.#dhcpSubnets(),
+      proposedBmc: () => this.#proposedBmc,
       heartbeats: core.heartbeatTransport(),
       jobReports: core.jobs,
       ...this.#secretOptions(core),
@@ -753,6 +768,7 @@ export class RunningNode {
       acme: new NetworkAcme(),
       sendTestAlert: (name) => core.alerting.sendTestAlert(name),
       preparePowerOff: this.#power.prepare,
+      askBmc: this.#bmcs.ask,
       bootRoutes: async (request) => {
         if (this.#bootService !== undefined) return this.#bootService.routes(request)
         throw new JangadaError('JGD_NOT_FOUND', 'this node does not serve network boot')
@@ -914,6 +930,7 @@ export class RunningNode {
       this.#etcdPorts.methods(),
       this.#logs.methods(),
       this.#power.methods(),
+      this.#bmcs.methods(),
       this.#transfers.methods(),
       ownImageMethods(() => this.#startedCore().store),
       ...(this.#upgrade === undefined ? [] : [this.#upgrade.methods()]),

@@ -2,6 +2,7 @@
  * Tests the inline commands of the documentation that need a special situation: a new, failed or upgrading machine, or
  * a rack of their own. `inline-story.ts` tests the other inline commands. `story.ts` explains what a story is.
  */
+import { account } from '../support/bmc/machine.ts'
 import { type Command, readPage, userPages } from './pages.ts'
 import type { Story } from './story.ts'
 
@@ -237,6 +238,20 @@ const power: readonly Story[] = [
   },
 ]
 
+/** Needs BMCs for the rack's hosts, and their list in `/run/bmcs`. The long test `rack-of-bmcs` boots blank machines. */
+const bmc: readonly Story[] = [
+  {
+    page: 'docs/bmc.md',
+    steps: {
+      'jangada machine power bmc add': {
+        before: `cp /run/bmcs rack.txt; echo ${account.password} >password.txt`,
+        prints: /n4 is ready/,
+      },
+      'jangada machine power status': { prints: /n4 +ready +on +yes/ },
+    },
+  },
+]
+
 /**
  * Needs four hosts that may vote. When n2 leaves, the fourth host replaces it as a voter. When n3 leaves, no
  * replacement is left.
@@ -318,6 +333,7 @@ export const situationStories = {
   lifecycle,
   ownRack,
   power,
+  bmc,
   leave,
   systemImage,
   foreignDisk,

@@ -22,6 +22,7 @@ import { repository } from '../docs/pages.ts'
 import { blank, install } from '../docs/situation-stories.ts'
 import { prepareDirectory, removeDirectories, type Story, runStory } from '../docs/story.ts'
 import { deps, startRack } from '../scenarios/rack-fixture.ts'
+import { startRackBmcs } from '../support/bmc/rack-bmcs.ts'
 import { makeEmptyDisk, run } from '../support/empty-disk.ts'
 import { buildClient, buildDeb, uninstall } from '../support/release-packages.ts'
 import { deriveImage } from './machines/derived-image.ts'
@@ -197,6 +198,12 @@ async function power(t: Test): Promise<void> {
   reserveDefaultRack(t)
   const rack = await rackUp(deps, { hosts: ['n1', 'n4'], binary: `${repository}/dist/jangada` })
   await bringUpCluster(rack, { workers: ['n4'] })
+  await t.test('BMCs', async (t) => {
+    const urls = await startRackBmcs(t, rack, ['n4'])
+    await rack.sh('n1', ['tee', '/run/bmcs'], { input: urls.join('\n') })
+    await runStories(t, longStories.bmc, rack, shortCommandMsMax)
+    await rack.sh('n1', ['jangada', 'machine', 'power', 'bmc', 'rm', 'n4'])
+  })
   await runStories(t, longStories.power, rack, shortCommandMsMax)
 }
 

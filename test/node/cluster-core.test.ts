@@ -78,7 +78,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
       log: logTo(() => undefined),
       metrics: noMetrics,
       methods: [],
-      power: { machinePower, sendWakeOnLanFrom: unused },
+      power: { machinePower, sendWakeOnLanFrom: unused, askBmc: unused },
       onFatal,
     })
     await core.start()

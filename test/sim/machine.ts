@@ -39,6 +39,7 @@ import type { SimulatedCa } from './ports/acme.ts'
 import type { SimulatedReceivers } from './ports/notifier.ts'
 import type { SimulatedUrls } from './ports/url-reader.ts'
 import { simulatedHttps } from './ports/network/pinned-https.ts'
+import { SimulatedBmc, simulatedBmcClient } from './ports/bmc.ts'
 import { SimulatedPower } from './ports/power.ts'
 import { SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './ports/program.ts'
@@ -104,6 +105,10 @@ export class SimulatedMachine {
   readonly fencer: SimulatedFencer
   readonly systemd: SimulatedSystemd
   readonly power: SimulatedPower
+  /** Its address is `NAME.bmc`. */
+  readonly bmc: SimulatedBmc
+  /** The address of its BMC that the machine reports after its next start. */
+  proposedBmc: string | undefined
   readonly overlay = new SimulatedOverlay()
   readonly floating: SimulatedFloatingDevice
   readonly socketServer = new SimulatedSocketServer()
@@ -181,6 +186,7 @@ export class SimulatedMachine {
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, spec.clockRate)
     this.systemd = new SimulatedSystemd(time)
     this.power = new SimulatedPower(this, time)
+    this.bmc = new SimulatedBmc(spec.id, this.power)
     this.floating = new SimulatedFloatingDevice({
       mac: `52:54:00:00:00:${spec.id.slice(-2)}`,
       address: () => this.address,
@@ -300,6 +306,11 @@ export class SimulatedMachine {
       recordsMetrics: this.recordsMetrics,
       system: this.system,
       power: this.power,
+      bmcClient: simulatedBmcClient(
+        clock,
+        (host) => this.#environment.machines().find(({ name }) => host === `${name}.bmc`)?.bmc,
+      ),
+      proposedBmc: () => this.proposedBmc,
       sendWake: ({ macs, addresses }) => {
         if (this.power.shouldDropWakePackets) return
         for (const host of addresses) this.#environment.machineAt(host)?.power.receive(macs)

@@ -21,6 +21,8 @@ import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
 import { NodeLogs } from '../../src/node/logs/node-logs.ts'
+import { BmcCalls } from '../../src/node/power/bmc-calls.ts'
+import type { BmcClient } from '../../src/ports/network/bmc.ts'
 import { MachinePower } from '../../src/node/power/machine-power.ts'
 import type { WakeTarget } from '../../src/node/power/send-wake.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
@@ -128,6 +130,8 @@ export interface ProcessOptions {
   readonly acme: Acme
   readonly syslog: Syslog
   readonly urlReader: UrlReader
+  readonly bmcClient: BmcClient
+  readonly proposedBmc: () => string | undefined
   readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly dhcpSubnets: () => readonly DhcpSubnetRecord[]
   readonly log: LogSink
@@ -163,6 +167,7 @@ export class SimulatedProcess {
   readonly #upgrade: MachineUpgrade | undefined
   readonly #reboot: MachineReboot | undefined
   readonly #power: MachinePower
+  readonly #bmcs: BmcCalls
   #names: NameService | undefined
   #backups: BackupWorker | undefined
   readonly #apiForwarder: ApiForwarder
@@ -214,6 +219,8 @@ export class SimulatedProcess {
     const shared = { bootId, clock, log: this.#log, signal: new AbortController().signal }
     this.#reboot = system && new MachineReboot({ ...shared, system, agent: () => this.#agent })
     const parts = { core: () => this.#core!, agent: () => this.#agent, power: options.power }
+    const machineId = options.machine.id
+    this.#bmcs = new BmcCalls({ ...parts, clock, machineId, client: options.bmcClient })
     this.#power = new MachinePower({
       ...shared,
       ...parts,
@@ -471,7 +478,7 @@ export class SimulatedProcess {
       metrics: noMetrics,
       featureLevel: this.#options.featureLevel,
       methods: this.#methods(nodeCalls),
-      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
+      power: { ...nodeCalls.api, machinePower: this.#power, askBmc: this.#bmcs.ask },
       onFatal: (reason) => this.#end(reason),
     })
   }
@@ -487,6 +494,7 @@ export class SimulatedProcess {
       this.logs.methods(),
       this.#metrics.methods(),
       this.#power.methods(),
+      this.#bmcs.methods(),
       this.transfers.methods(),
       ownImageMethods(() => this.#core!.store),
       ...[this.#upgrade, this.#reboot].flatMap((each) => each?.methods() ?? []),
@@ -554,6 +562,7 @@ export class SimulatedProcess {
       certificateExpiresMs: () => this.#options.crypto.expiryOf(this.#certificatePem),
       foreignDhcpServer: this.#options.foreignDhcpServer,
       dhcpSubnets: this.#options.dhcpSubnets,
+      proposedBmc: this.#options.proposedBmc,
       caKeyHash: () => this.#options.crypto.issuerKeyHashes(this.#certificatePem)[0],
       heartbeats: core.heartbeatTransport(),
       fetchSecret: (request) => core.fetchSecret(request),
@@ -603,6 +612,7 @@ export class SimulatedProcess {
       acme: this.#options.acme,
       sendTestAlert: (name) => core.alerting.sendTestAlert(name),
       preparePowerOff: this.#power.prepare,
+      askBmc: this.#bmcs.ask,
       ...(this.#options.program && { program: this.#options.program }),
       ...(images && { importImage: (...args) => images.import(...args) }),
     })

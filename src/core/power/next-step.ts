@@ -51,8 +51,8 @@ export function nextShutdownStep(
 }
 
 /**
- * The interval between Wake-on-LAN packets. They are repeated because packets can be lost, and because a network card
- * ignores them while its machine is still shutting down.
+ * The interval between attempts to switch a machine on. They are repeated because packets can be lost, and because they
+ * have no effect while the machine is still shutting down.
  */
 export const resendMs = 5000
 

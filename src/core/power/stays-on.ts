@@ -5,7 +5,7 @@ import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { bootAddressesOf } from './wake-senders.ts'
 
-/** A machine with this label is never switched off for being idle. */
+/** A machine with this label is never switched off for being idle, and never power-cycled. */
 export const staysOnLabel = { name: 'power-off', value: 'never' } as const
 
 export interface PowerFacts {
@@ -106,19 +106,21 @@ export function whyStaysOn(facts: PowerFacts): string | undefined {
 /**
  * Why this machine, or another one that is off, could not be woken and booted once this machine is off. A machine that
  * is being switched off does not count as a Wake-on-LAN sender or a boot node, so two machines never rely on each
- * other.
+ * other. The machines in `withBmc` need no Wake-on-LAN.
  */
 export function whyNotWakeable(
   machine: MachineRecord,
   machines: readonly MachineRecord[],
   { subnets, problem }: WakeReport,
+  withBmc: ReadonlySet<string> = new Set(),
 ): string | undefined {
-  if (problem !== '') return problem
+  if (problem !== '' && !withBmc.has(machine.id)) return problem
   const others = machines.filter(({ id }) => id !== machine.id)
   const staying = others.filter(({ status, power }) => status === 'ready' && power === undefined)
-  const toWake = others.filter(({ power }) => power !== undefined)
+  const off = [machine, ...others.filter(({ power }) => power !== undefined)]
+  const toWake = off.filter(({ id }) => !withBmc.has(id))
   for (const subnet of subnets) {
-    const needsSender = [machine, ...toWake].some(({ address }) => isAnyIn(subnet, [address]))
+    const needsSender = toWake.some(({ address }) => isAnyIn(subnet, [address]))
     const hasSender = staying.some((each) =>
       isAnyIn(subnet, [each.address, ...bootAddressesOf(each)]),
     )
@@ -128,11 +130,13 @@ export function whyNotWakeable(
     if (isAnyIn(subnet, bootAddressesOf(machine)) && !hasBootNode)
       return `it is the last boot node on ${subnet}`
   }
-  const bootsFromNetwork = machine.rootImage !== undefined && machine.hasBootSlot !== true
-  return bootsFromNetwork && !staying.some((each) => bootAddressesOf(each).length > 0)
+  return bootsFromNetwork(machine) && !staying.some((each) => bootAddressesOf(each).length > 0)
     ? 'it boots over the network, and no other machine serves network boot'
     : undefined
 }
+
+export const bootsFromNetwork = ({ rootImage, hasBootSlot }: MachineRecord): boolean =>
+  rootImage !== undefined && hasBootSlot !== true
 
 function isAnyIn(subnetText: string, addresses: readonly string[]): boolean {
   const subnet = parseSubnet(subnetText)

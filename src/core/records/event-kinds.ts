@@ -45,6 +45,10 @@ const eventKinds = {
   'backup.finished': () => 'a backup, its verification or its restore has finished',
   'backup.target-changed': () => 'a target of backups was added, changed or removed',
 
+  'bmc.changed': () => 'a BMC was added, changed or removed',
+  'bmc.command': () => 'an administrator has sent a command to a BMC',
+  'bmc.failed': ({ machine }) => `the BMC of ${machine} cannot be used`,
+
   'boot.dhcp-mode': ({ machine }) =>
     `${machine} has changed its DHCP mode, or cannot look for other DHCP servers`,
   'boot.foreign-dhcp': 'public',
@@ -103,6 +107,7 @@ const eventKinds = {
   'machine.metadata-changed': 'public',
   'machine.off': 'public',
   'machine.pending': () => 'a machine waits for admission',
+  'machine.power-cycle': 'public',
   'machine.power-off': 'public',
   'machine.power-off-failed': ({ machine }) => `${machine} could not be switched off`,
   'machine.power-on': 'public',
@@ -110,6 +115,7 @@ const eventKinds = {
   'machine.refused': () => 'an operator has refused a machine',
   'machine.requests-deleted': 'public',
   'machine.revoked': 'public',
+  'machine.seen-off': 'public',
   'machine.shutting-down': 'public',
   'machine.stays-on': ({ machine }) => `${machine} stays on`,
   'machine.undrained': 'public',

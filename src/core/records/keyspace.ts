@@ -15,6 +15,7 @@ import * as certificateSchemas from './schemas/certificate.ts'
 import { etcdV2NodeSchema } from './schemas/etcd-v2.ts'
 import { floatingAddressSchema } from './schemas/floating-address.ts'
 import * as jobSchemas from './schemas/job.ts'
+import { bmcSchema } from './schemas/power.ts'
 import { projectSchema } from './schemas/project.ts'
 import { scheduleSchema, scheduleStatusSchema } from './schemas/schedule.ts'
 import {
@@ -270,6 +271,7 @@ export const secrets = defineRecords<typeof secretSchema, [name: string]>(
   'trust/secrets',
   secretSchema,
 )
+export const bmcs = defineRecords<typeof bmcSchema, [name: string]>('trust/bmcs', bmcSchema)
 export const cloudConfigs = defineRecords<typeof cloudConfigSchema, [profile: string]>(
   'trust/cloud-configs',
   cloudConfigSchema,

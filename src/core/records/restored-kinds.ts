@@ -26,10 +26,10 @@ export const restoredKinds: Readonly<
     ...[k.labels, k.votingPreferences, k.bindingsByMachine, k.bindingsByAddress],
     ...[k.upgradedMachines, k.volumeSets],
   ],
-  /** The old cluster's machines and keys. A new cluster must not write to its repositories unasked. */
+  /** The old cluster's machines and keys. A new cluster must not write to its repositories, or switch its machines, unasked. */
   neither: [
     ...[k.machines, k.placements, k.leavingUnits, k.states, k.members, k.admissions, k.nonces],
     ...[k.systemImages, k.bootFiles, k.caCertificate, k.sealedKeys, k.acmeOrders],
-    ...[k.backupTargets, k.backupTasks, k.volumeOperations, k.volumeStores],
+    ...[k.backupTargets, k.backupTasks, k.volumeOperations, k.volumeStores, k.bmcs],
   ],
 }

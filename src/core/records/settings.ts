@@ -87,6 +87,7 @@ const floorOf = ({ imageGcFloorPercent = defaults.imageGcFloorPercent }: Cluster
   imageGcFloorPercent
 
 const idleSecondsRange = { min: 1, max: 7 * 86_400 }
+const lostSecondsRange = { min: 10, max: 86_400 }
 const powerOnTimeoutRange = { min: 10, max: 3600 }
 
 /** Parses a whole number from `min` to `max`. Undefined for any other text. */
@@ -155,6 +156,23 @@ function quotaSetting(subject: 'results' | 'tables'): Setting {
     },
   }
 }
+
+/** A time that is off by default. The record lacks it then. */
+const secondsOrOff = (
+  field: 'powerCycleLostSeconds' | 'powerOffIdleSeconds',
+  range: { readonly min: number; readonly max: number },
+  texts: Pick<Setting, 'name' | 'description'>,
+): Setting => ({
+  ...texts,
+  values: `${range.min} to ${range.max}, or off`,
+  read: (settings) => String(settings[field] ?? 'off'),
+  withValue: (settings, text) => {
+    const { [field]: _before, ...others } = settings
+    if (text === '' || text === 'off') return others
+    const seconds = wholeNumber(text, range)
+    return seconds === undefined ? undefined : { ...others, [field]: seconds }
+  },
+})
 
 /** A setting that is stored as its text. The record lacks it while it has its default. */
 const textSetting = (
@@ -289,18 +307,14 @@ export const settingsList: readonly Setting[] = [
       return isAllowed ? { ...settings, overlayRange: formatSubnet(range) } : undefined
     },
   },
-  {
+  secondsOrOff('powerCycleLostSeconds', lostSecondsRange, {
+    name: 'power-cycle-lost-seconds',
+    description: 'time after which a lost machine is power-cycled by its BMC',
+  }),
+  secondsOrOff('powerOffIdleSeconds', idleSecondsRange, {
     name: 'power-off-idle-seconds',
-    values: `${idleSecondsRange.min} to ${idleSecondsRange.max}, or off`,
     description: 'time after which a machine without units is switched off',
-    read: ({ powerOffIdleSeconds = 'off' }) => String(powerOffIdleSeconds),
-    withValue: (settings, text) => {
-      const { powerOffIdleSeconds: _before, ...others } = settings
-      if (text === '' || text === 'off') return others
-      const seconds = wholeNumber(text, idleSecondsRange)
-      return seconds === undefined ? undefined : { ...others, powerOffIdleSeconds: seconds }
-    },
-  },
+  }),
   {
     name: 'power-on-timeout-seconds',
     values: `${powerOnTimeoutRange.min} to ${powerOnTimeoutRange.max}`,

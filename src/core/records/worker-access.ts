@@ -299,6 +299,7 @@ function mayRegister(
     after.status === 'ready' &&
     after.silent === undefined &&
     after.wakeFailed === undefined &&
+    after.seenOff === undefined &&
     after.keyHash === admission?.keyHash &&
     after.roleCeiling === admission.roleCeiling &&
     sameJson(after.overrides, overrides) &&

@@ -211,7 +211,7 @@ function requireOneWriter(
     )
   }
   const unfenced = unfencedOf(situation)
-  if (owner === undefined || unfenced === undefined || isOwnerOff === true) return
+  if (owner === undefined || unfenced === undefined || isOwnerOff || owner.seenOff) return
   throw failoverRefused(
     `${unfenced} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
     `switch ${owner.name} off, and repeat the ${kind} with --owner-is-off`,

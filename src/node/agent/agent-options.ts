@@ -80,6 +80,8 @@ export interface AgentOptions extends Pick<
   readonly bootAddresses?: () => readonly string[]
   /** The subnets on which this machine serves DHCP. */
   readonly dhcpSubnets?: () => readonly DhcpSubnetRecord[]
+  /** The address of this machine's BMC, once it is known. */
+  readonly proposedBmc?: () => string | undefined
   /**
    * Whether the machine can boot from its own disk: this process has stored a system image there, or found a complete
    * image there.

@@ -7,6 +7,7 @@ import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
 import { drainRoutes } from './machines/drain.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
+import { bmcRoutes, machineBmcRoutes } from './machines/bmcs.ts'
 import { powerOffRoutes } from './machines/power-off.ts'
 import { execRoutes } from './units/exec.ts'
 import { acmeChallengeRoutes } from './certificates/acme-challenge.ts'
@@ -96,6 +97,8 @@ const mainRoutes = [
   bootRoutes,
   powerRoutes,
   powerOffRoutes,
+  bmcRoutes,
+  machineBmcRoutes,
   drainRoutes,
   leaveRoutes,
   rebalanceRoutes,

@@ -29,6 +29,7 @@ import type { QuorumReport } from '../leader/voters/quorum-report.ts'
 import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
 import type { BootRoutes } from '../boot/http.ts'
+import type { AskBmc } from '../power/bmc-calls.ts'
 import type { SendWakeOnLanFrom } from '../power/send-wake.ts'
 import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
 import type { EnrolResponse, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
@@ -138,6 +139,7 @@ export interface ApiContext {
   /** The network boots that the node on `machine` has observed. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly readBoots: (machine: MachineId) => Promise<BootsOfNode>
   readonly sendWakeOnLanFrom: SendWakeOnLanFrom
+  readonly askBmc: AskBmc
   /** The MAC address of a host that answers the machine's ARP probe. Rejects with JGD_MACHINE_UNREACHABLE. */
   readonly findAddressUser: (machine: MachineId, address: string) => Promise<string | undefined>
   /** Enables Wake-on-LAN on a machine. Rejects when the machine does not answer. */

@@ -267,16 +267,22 @@ export const bootsResponseSchema = namedSchema('BootsResponse', 'The network boo
 })
 export type BootsResponse = Shape<typeof bootsResponseSchema>
 
-export const powerOnResponseSchema = namedSchema('PowerOnResponse', 'The result of Wake-on-LAN.', {
-  machine: nullable(string('The id of the machine; null if it has never asked to join.')),
-  name: machineNameField,
-  isReady: boolean('The machine is on already, so nothing was sent.'),
-  sender: nullable(string('The name of the node that sent the packets.')),
-  links: strings('The network interfaces on which the packets were sent.'),
-  sentMs: time(
-    'When the node handled the request. A later boot or registration shows that the machine is on.',
-  ),
-})
+export const powerOnResponseSchema = namedSchema(
+  'PowerOnResponse',
+  'How a machine was switched on.',
+  {
+    machine: nullable(string('The id of the machine; null if it has never asked to join.')),
+    name: machineNameField,
+    isReady: boolean('The machine is on already, so nothing was sent.'),
+    byBmc: Type.Optional(oneOf(['switched-on', 'was-on'], 'Absent unless its BMC has answered.')),
+    bmcProblem: Type.Optional(string('Why its BMC has failed, so that Wake-on-LAN was used.')),
+    sender: nullable(string('The name of the node that sent Wake-on-LAN packets.')),
+    links: strings('The network interfaces on which the packets were sent.'),
+    sentMs: time(
+      'When the node handled the request. A later boot or registration shows that the machine is on.',
+    ),
+  },
+)
 export type PowerOnResponse = Shape<typeof powerOnResponseSchema>
 
 export const nodeResponseSchema = namedSchema(
@@ -325,7 +331,10 @@ const powerSchema = namedSchema(
       ['draining', 'shutting-down', 'off', 'waking'],
       '`draining`: the machine shuts down when its units have moved.',
     ),
-    cause: oneOf(['operator', 'idle'], 'Why the machine is or was switched off.'),
+    cause: oneOf(
+      ['operator', 'idle', 'lost'],
+      'Why the machine is or was switched off. `lost`: a power cycle.',
+    ),
     sinceMs: time('When the machine entered the state; for `off`, when its shutdown began.'),
   },
 )

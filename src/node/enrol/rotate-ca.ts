@@ -10,6 +10,7 @@ import {
   autoscalers,
   backupTargets,
   backupTasks,
+  bmcs,
   caCertificate,
   certificates,
   machines,
@@ -169,6 +170,7 @@ export async function encryptSecretsAgain(
   await reencryptRecords(context, cloudConfigs)
   await reencryptRecords(context, receivers)
   await reencryptRecords(context, autoscalers)
+  await reencryptRecords(context, bmcs)
   await reencryptRecords(context, acmeAccount)
   await reencryptRecords(context, acmeOrders)
   await reencryptRecords(context, certificates)

@@ -64,7 +64,7 @@ export interface LeaderControllersOptions extends BackupControllerOptions {
   readonly jobs: Jobs
   readonly send: Send
   /** The calls that switch machines on and off. */
-  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
+  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom' | 'askBmc'>
   readonly memberMachines: () => readonly string[]
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
@@ -187,7 +187,8 @@ export class LeaderControllers {
     this.#voters = voters
     voters.start()
     const quorum = (): QuorumReport => voters.quorum()
-    new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
+    const calls = { upgradeMachine, sendImageRequest, askBmc: power.askBmc }
+    new UpgradeController({ context, leaderTerm, quorum, ...calls }).start()
     this.#startOthers(leaderTerm, clocks, { placement, quorum })
     context.log.info('leading', { term })
   }

@@ -53,6 +53,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('snapshots', 'Snapshots', 'Save the store to a file, and make a cluster from it'),
     page('recovery', 'Recover a lost quorum', 'Continue after most voters are gone'),
     page('power', 'Switch machines off', 'Save power, and wake machines when units wait'),
+    page('bmc', 'Power by BMC', 'Start a rack with one command, and cycle machines that hang'),
     page('boot', 'Boot blank machines', 'Set up network boot, and admit machines'),
     page(
       'boot-addresses',

@@ -14,7 +14,11 @@ export function reportError(
   return errorCodes[error.code].exit === 2 ? 2 : 1
 }
 
-function printError(error: JangadaError, json: boolean, { stderr }: CommandOutput): void {
+export function printError(
+  error: JangadaError,
+  json: boolean,
+  { stderr }: Pick<CommandOutput, 'stderr'>,
+): void {
   if (json) {
     stderr(`${JSON.stringify({ error: error.toBody() })}\n`)
     return

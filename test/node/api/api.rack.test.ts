@@ -20,6 +20,8 @@ import { type Call, CheckedApi, type Value } from '../../openapi/checked-api.ts'
 import { overCurl, overSocket } from '../../openapi/rack-transports.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 import { unitFile } from '../../scenarios/unit-client.ts'
+import { account } from '../../support/bmc/machine.ts'
+import { startRackBmcs } from '../../support/bmc/rack-bmcs.ts'
 import { webCertificate } from '../../support/web-certificate.ts'
 
 t.setTimeout(600_000)
@@ -409,6 +411,16 @@ await t.test('network boot', async (t) => {
   await api.call('getMachineProfile', card)
   await api.call('listBoots')
   await api.call('powerOnMachine', { path: ['n2'] })
+})
+
+await t.test('BMCs', async (t) => {
+  const [url] = await startRackBmcs(t, rack, ['n2'])
+  const n2 = { path: ['n2'] }
+  await api.call('addBmc', { body: { url, password: account.password } })
+  t.match(await api.call('listBmcs'), { bmcs: [{ machine: { name: 'n2' }, isVerified: true }] })
+  t.match(await api.call('askBmc', n2), { isOn: true })
+  await api.call('commandBmc', { ...n2, body: { command: 'netboot' } })
+  await api.call('removeBmc', n2)
 })
 
 await t.test('system images and their upgrades', async (t) => {

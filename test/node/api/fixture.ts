@@ -168,6 +168,7 @@ export async function makeNode(
       readUrl: async () => ({ kind: 'number', value: 0 }),
     },
     findAddressUser: async () => undefined,
+    askBmc: () => Promise.reject(new Error('this test has no BMC')),
     preparePowerOff: async () => ({ subnets: [], problem: '' }),
     acme: { checkDirectory: async () => 'this test has no ACME directory' },
     sendTestAlert: async () => ({ kind: 'accepted' }),

@@ -1,13 +1,15 @@
 /** The power supply and the network card of a simulated machine. */
 import type { Link } from '../../../src/ports/network/datagrams.ts'
 import type { Power } from '../../../src/ports/host/power.ts'
+import type { Timer } from '../../../src/ports/clock.ts'
+import type { Chassis } from './bmc.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
 
 /** The time from the power-off request until the node stops. */
 const shutdownMs = 500
 
-export class SimulatedPower implements Power {
+export class SimulatedPower implements Power, Chassis {
   /** The time from the magic packet until the node starts. */
   bootMs = 3000
   /** The problem that `enableWakeOnLan` reports; undefined if it succeeds. */
@@ -24,6 +26,8 @@ export class SimulatedPower implements Power {
   /** The number of running containers at the last `powerOff`. */
   containersAtShutdown = 0
   #isEnabled = false
+  /** The timer until the node starts, after its BMC has switched the machine on. */
+  #boot: Timer | undefined
   readonly #machine: SimulatedMachine
   readonly #time: SimulatedTime
 
@@ -47,6 +51,21 @@ export class SimulatedPower implements Power {
     this.shutdowns += 1
     this.containersAtShutdown = this.#machine.engine.running.length
     this.#time.after(shutdownMs, () => void this.#shutDown())
+  }
+
+  isOn(): boolean {
+    return this.#machine.hasPower || this.#boot !== undefined
+  }
+
+  setOn(isOn: boolean): void {
+    this.#boot?.cancel()
+    this.#boot = undefined
+    if (!isOn && this.#machine.hasPower) this.#machine.losePower()
+    if (!isOn) return
+    this.#boot = this.#time.after(this.bootMs, () => {
+      this.#boot = undefined
+      if (!this.#machine.hasPower) this.#machine.restorePower()
+    })
   }
 
   /** Called when Wake-on-LAN packets for these MAC addresses are sent on the link. */

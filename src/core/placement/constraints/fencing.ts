@@ -1,9 +1,10 @@
 /**
  * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running. A copy is
- * certainly dead in two cases:
+ * certainly dead in three cases:
  * - The agent on the copy's machine was told to stop the copy, and has reported that the copy has stopped.
  * - The copy's machine is lost or removed, and the fencer there (a watchdog process that kills `Fencing=stop`
  *   containers) has had enough time to stop the copy (`core/liveness/deadlines.ts`).
+ * - The machine's BMC has said that the machine is off (`seenOff` in its record).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { confirmOffCommand } from '../../../base/machines/argument.ts'

@@ -100,6 +100,8 @@ export const clusterSettingsSchema = Type.Object({
   imageGcFloorPercent: Type.Optional(Type.Integer({ minimum: 0, maximum: 98 })),
   /** A machine that is idle for this long is switched off. If absent, idle machines stay on. */
   powerOffIdleSeconds: Type.Optional(count),
+  /** A machine that is lost for this long is power-cycled by its BMC. If absent, none is. */
+  powerCycleLostSeconds: Type.Optional(count),
   /** The time in which a woken machine must become ready. */
   powerOnTimeoutSeconds: Type.Optional(count),
 })

@@ -186,6 +186,13 @@ export const machineSchema = Type.Object({
   power: Type.Optional(powerSchema),
   /** The machine is lost because it did not wake. Its next registration removes the field. */
   wakeFailed: Type.Optional(Type.Literal(true)),
+  /**
+   * The machine's verified BMC has said "off" since the machine was lost. So nothing runs there: after a boot, only the
+   * agent starts units. Its next registration removes the field.
+   */
+  seenOff: Type.Optional(Type.Literal(true)),
+  /** The IPv4 address of the machine's BMC, as the machine claims. The cluster never connects to it unasked. */
+  proposedBmc: Type.Optional(Type.String({ pattern: '^[0-9.]{7,15}$' })),
   /** Absent on a healthy machine. The leader writes the conditions, and only when they change. */
   conditions: Type.Optional(conditionsSchema),
   /** The kernel's boot id. It changes when the machine restarts. */

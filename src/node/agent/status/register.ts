@@ -28,6 +28,7 @@ export type MachineFacts = Omit<
   | 'drain'
   | 'power'
   | 'wakeFailed'
+  | 'seenOff'
   | 'conditions'
 >
 

@@ -69,6 +69,7 @@ export class Registration {
     const caKeyHash = this.#options.caKeyHash?.()
     const certificateExpiresMs = this.#options.certificateExpiresMs?.()
     const encryption = this.#options.encryption()
+    const proposedBmc = this.#options.proposedBmc?.()
     const devices = this.#options.machineDevices.reported
     return {
       ...this.#options.facts,
@@ -86,6 +87,7 @@ export class Registration {
       memoryBytes: Math.min(memoryBytes, engine?.memoryBytes ?? memoryBytes),
       liveRestore: engine?.liveRestore ?? false,
       ...(encryption && { encryption }),
+      ...(proposedBmc && { proposedBmc }),
       ...(devices && { devices: [...devices] }),
     }
   }

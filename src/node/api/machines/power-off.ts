@@ -7,7 +7,6 @@ import {
   type PowerFacts,
   whyClusterNeedsMachine,
   whyShutdownIsUnsafe,
-  whyNotWakeable,
 } from '../../../core/power/stays-on.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../../core/records/schemas/power.ts'
@@ -22,10 +21,13 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { PowerFactsReader } from '../../leader/power/facts.ts'
+import { bmcOf, readBmcs } from '../../power/bmcs.ts'
+import { findWakeObstacle } from '../../power/switch-on.ts'
 import { type PowerOffResponse, powerOffResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
 import { powerRow } from '../rows.ts'
+import { requireSafeCut } from './bmcs.ts'
 import { findMachine } from './find-machine.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
@@ -72,14 +74,14 @@ async function decidePowerOff(
     power: powerRow(machine, power),
   })
   if (machine.power?.state === 'waking') {
-    throw new JangadaError('JGD_CONFLICT', `${name} is being woken for units that wait`, {
+    throw new JangadaError('JGD_CONFLICT', `${name} is being woken`, {
       hint: 'try again when it is ready',
     })
   }
   if (machine.power !== undefined)
     return { value: respondWith(machine.power), compare: [], then: [] }
   const facts = await new PowerFactsReader(store).readWithVolumes(machine)
-  await requireMayPowerOff(context, facts, all, force)
+  await preparePowerOff(context, facts, all, force)
   const request = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
   const power: PowerRecord =
     status === 'ready' ? { ...request, state: 'draining', bootId } : { ...request, state: 'off' }
@@ -97,8 +99,8 @@ async function decidePowerOff(
   }
 }
 
-/** Throws JGD_CONFLICT or JGD_MACHINE_UNREACHABLE. */
-async function requireMayPowerOff(
+/** Throws JGD_CONFLICT, JGD_MACHINE_UNREACHABLE or a `BmcErrorCode`. */
+async function preparePowerOff(
   context: ApiContext,
   facts: PowerFacts,
   all: readonly MachineRecord[],
@@ -109,7 +111,15 @@ async function requireMayPowerOff(
     new JangadaError('JGD_CONFLICT', `cannot switch ${name} off: ${why}`, { hint })
   const need = whyClusterNeedsMachine(facts)
   if (need !== undefined) throw refusal(need.text, need.hint)
-  if (status !== 'ready') return
+  const bmcs = await readBmcs(timeSlicedReader(context))
+  if (status !== 'ready') {
+    // A lost machine may hang. It could not be woken unless its power is cut.
+    const bmc = bmcOf(bmcs, id)
+    if (bmc === undefined) return
+    if (!force) await requireSafeCut(context, facts.machine)
+    await context.askBmc(bmc, 'off')
+    return
+  }
   // Ask the machine to enable Wake-on-LAN where possible, even with `force`. Fail if the machine does not answer,
   // because it would not receive the shutdown command either.
   const report = await context.preparePowerOff(machineId(id)).catch((error: unknown) => {
@@ -119,7 +129,8 @@ async function requireMayPowerOff(
   })
   const why = force
     ? undefined
-    : (whyShutdownIsUnsafe(facts) ?? whyNotWakeable(facts.machine, all, report))
+    : (whyShutdownIsUnsafe(facts) ??
+      (await findWakeObstacle({ ...context, bmcs }, facts.machine, report, async () => all)))
   if (why === undefined) return
   const command = `jangada machine power off ${shellSafeMachineName(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)

@@ -1,4 +1,4 @@
-/** Switches machines on by Wake-on-LAN. */
+/** Switches machines on. */
 import { JangadaError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
@@ -7,7 +7,9 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { admissionsByMac } from '../../../core/trust/admission.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../power/send-wake.ts'
+import { type Bmc, bmcOf, readBmcs } from '../../power/bmcs.ts'
+import { readWakeTarget, readySenders, type WakeTarget } from '../../power/send-wake.ts'
+import { switchOn } from '../../power/switch-on.ts'
 import { type PowerOnResponse, powerOnResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
@@ -22,8 +24,7 @@ export const powerRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     schema: {
       operationId: 'powerOnMachine',
-      summary:
-        'Switches a machine on by Wake-on-LAN, from a node on its LAN, or cancels its power-off',
+      summary: 'Switches a machine on by its BMC or by Wake-on-LAN, or cancels its power-off',
       description: 'Only the scope `admin` can cancel a power-off that an operator has asked for.',
       responses: { 200: powerOnResponseSchema },
     },
@@ -44,15 +45,24 @@ async function powerOn(
 ): Promise<PowerOnResponse> {
   const records = await listRecords(timeSlicedReader(context), machines, 'local')
   const all = records.map(({ value }) => value)
-  const { macs, addresses, ...target } = await findTarget(context, all, text)
+  const bmcs = await readBmcs(timeSlicedReader(context))
+  const named = bmcs.find(({ name }) => name === text)
+  const { macs, addresses, ...target } =
+    named && !named.isVerified
+      ? targetOf(named)
+      : await findTarget(context, all, named?.machine ?? text)
   const response = { ...target, sentMs: context.clock.wallMs() }
   if (target.isReady) {
     const switchingOff = all.find(({ id, power }) => id === target.machine && power !== undefined)
     if (switchingOff !== undefined) await cancelPowerOff(context, caller, switchingOff.id)
     return { ...response, sender: null, links: [] }
   }
-  const sent = await sendWake(context, readySenders(all).nearestTo(addresses), { macs, addresses })
-  if (sent === undefined) {
+  const bmc = named ?? bmcOf(bmcs, target.machine ?? '')
+  const record = all.find(({ id }) => id === target.machine)
+  const senders = readySenders(all).nearestTo(addresses)
+  const sent = await switchOn(context, { macs, addresses, bmc, record }, senders)
+  if ((sent.bmc ?? sent.sender) === undefined) {
+    if (sent.bmcError !== undefined) throw sent.bmcError
     const message = `no ready node is on the link of ${target.name} (${addresses.join(', ')})`
     throw new JangadaError('JGD_CONFLICT', message, {
       hint: 'switch the machine on by hand; Wake-on-LAN needs a node on the same link, because routers do not forward it',
@@ -62,10 +72,19 @@ async function powerOn(
   void reportAction(context, {
     kind: 'machine.power-on',
     severity: 'info',
-    message: `${target.name} was asked to switch on: ${sent.sender.name} sent it a Wake-on-LAN packet`,
+    message: `${target.name === named?.name ? 'a machine' : target.name} was asked to switch on${sent.sender ? `: ${sent.sender.name} sent it a Wake-on-LAN packet` : ' by its BMC'}`,
     machine: target.machine ?? '',
   })
-  return { ...response, sender: sent.sender.name, links: sent.links }
+  return {
+    ...{ ...response, sender: sent.sender?.name ?? null, links: sent.links ?? [] },
+    ...(sent.bmc && { byBmc: sent.bmc }),
+    ...(sent.bmcError && { bmcProblem: sent.bmcError.message }),
+  }
+}
+
+/** A machine that is known only by its BMC. */
+function targetOf({ name, machine }: Bmc): Target {
+  return { machine: machine ?? null, name, isReady: false, macs: [], addresses: [] }
 }
 
 /** Finds a machine by MAC address, id or name, even if it has never joined. Throws JGD_NOT_FOUND. */

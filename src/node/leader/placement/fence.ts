@@ -72,7 +72,7 @@ export class Fences {
    * is ready, if the unit has stopped already, or if the placement has no fence.
    */
   msUntilStopped({ fence, machine }: PlacementRecord): number | undefined {
-    if (fence === undefined || this.#isReady(machine)) return undefined
+    if (fence === undefined || this.#isReady(machine) || this.#wasSeenOff(machine)) return undefined
     const leftMs = this.#msUntilFenced(machineId(machine), fence.graceMs)
     return leftMs > 0 ? leftMs : undefined
   }
@@ -84,6 +84,7 @@ export class Fences {
   hasStopped(placement: PlacementRecord, isFileHashReported: boolean): boolean {
     const { fence, machine } = placement
     if (fence === undefined || this.#isReady(machine)) return false
+    if (this.#wasSeenOff(machine)) return true
     if (needsAgentReport(placement, isFileHashReported)) return false
     return this.msUntilStopped(placement) === undefined
   }
@@ -95,6 +96,10 @@ export class Fences {
   machineUnchangedGuards(machine: MachineId, unit: UnitName): Compare[] {
     const usesFencing = this.#placements.get(machine, unit)?.value.fence !== undefined
     return usesFencing ? [unchanged(machines.key(machine), this.#machines.get(machine))] : []
+  }
+
+  #wasSeenOff(machine: string): boolean {
+    return this.#machines.get(machine)?.value.seenOff === true
   }
 
   #isReady(machine: string): boolean {

@@ -53,10 +53,26 @@ export class PowerRecords {
     const { power: _before, ...machine } = stored.value
     const sinceMs = this.#context.clock.wallMs()
     const record = power === undefined ? machine : { ...machine, power: { ...power, sinceMs } }
+    return this.#put(stored, record, event)
+  }
+
+  /** Records that the machine's verified BMC has said "off" since `stored` was read. Resolves like `write`. */
+  writeSeenOff(stored: StoredMachine): Promise<boolean> {
+    const message = `the BMC of ${stored.value.name} says that it is off, so nothing runs there`
+    const event = { kind: 'machine.seen-off', severity: 'info', message } as const
+    return this.#put(stored, { ...stored.value, seenOff: true }, event)
+  }
+
+  async report(event: NewEvent): Promise<void> {
+    const [then, { term }] = [[putEvent(this.#context, event)], this.#leaderTerm]
+    await this.#context.store.transact({ compare: [], then, otherwise: [], term })
+  }
+
+  async #put(stored: StoredMachine, machine: MachineRecord, event?: NewEvent): Promise<boolean> {
     const { succeeded } = await this.#context.store.transact({
       compare: [unchanged(stored.key, stored)],
       then: [
-        machines.put(record, machine.id),
+        machines.put(machine, machine.id),
         ...(event ? [putEvent(this.#context, { ...event, machine: machine.id })] : []),
       ],
       otherwise: [],

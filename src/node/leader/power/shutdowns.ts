@@ -4,11 +4,10 @@ import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
 import { failureBackoffMs, IdleTimes } from '../../../core/power/idle-times.ts'
 import { dependsOnVolumes, nextShutdownStep } from '../../../core/power/next-step.ts'
-import { whyNotWakeable, whyStaysOn } from '../../../core/power/stays-on.ts'
+import { whyStaysOn } from '../../../core/power/stays-on.ts'
 import { machines, placements } from '../../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../../core/records/schemas/power.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
@@ -16,6 +15,9 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { deletePlacement } from '../placement/fence.ts'
 import { findUnitKeepingMachineOn, PowerFactsReader } from './facts.ts'
+import type { AskBmc } from '../../power/bmc-calls.ts'
+import { readBmcs } from '../../power/bmcs.ts'
+import { findWakeObstacle } from '../../power/switch-on.ts'
 import type { MachinePower } from '../../power/machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
@@ -30,6 +32,7 @@ export interface ShutdownsOptions {
   readonly context: ControllerContext
   readonly leaderTerm: LeaderTerm
   readonly machinePower: Pick<MachinePower, 'prepare' | 'requestShutdown'>
+  readonly askBmc: AskBmc
 }
 
 export class Shutdowns {
@@ -81,17 +84,17 @@ export class Shutdowns {
   }
 
   async #switchOffIfIdle(id: MachineId, reader: PowerFactsReader): Promise<void> {
-    const { context, machinePower } = this.#options
+    const { context, machinePower, askBmc } = this.#options
     const store = timeSlicedReader(context)
     const stored = await readLocalRecord(store, machines, id)
     if (stored?.value.status !== 'ready' || stored.value.power !== undefined) return
     const facts = await reader.readWithVolumes(stored.value)
     if (whyStaysOn(facts) !== undefined) return
-    const report = await machinePower.prepare(id).catch((error: unknown) => ({
-      subnets: [],
-      problem: `the check of its Wake-on-LAN has failed: ${describeError(error)}`,
-    }))
-    const why = whyNotWakeable(stored.value, await this.#records.readMachines(), report)
+    const ways = { askBmc, bmcs: await readBmcs(store) }
+    const why = await machinePower.prepare(id).then(
+      (report) => findWakeObstacle(ways, stored.value, report, () => this.#records.readMachines()),
+      (error: unknown) => `the check of its Wake-on-LAN has failed: ${describeError(error)}`,
+    )
     if (why !== undefined) return this.#reportOnce(stored.value, why)
     const { bootId } = stored.value
     await this.#records.write(stored, { state: 'draining', cause: 'idle', bootId }, undefined)
@@ -99,11 +102,8 @@ export class Shutdowns {
 
   async #reportOnce({ id, name }: MachineRecord, why: string): Promise<void> {
     if (this.#reported.get(id) === why) return
-    const { context, leaderTerm } = this.#options
     const message = `${name} is idle, but stays on: ${why}`
-    const event = { kind: 'machine.stays-on', severity: 'info', message, machine: id } as const
-    const then = [putEvent(context, event)]
-    await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
+    await this.#records.report({ kind: 'machine.stays-on', severity: 'info', message, machine: id })
     this.#reported.set(id, why)
   }
 

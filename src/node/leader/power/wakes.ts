@@ -1,4 +1,5 @@
 /** The part of the power controller that wakes machines. */
+import { isJangadaError, type JangadaError } from '../../../base/errors.ts'
 import { type MachineId, machineId, type UnitName } from '../../../base/ids.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import type { WakeSenders } from '../../../core/power/wake-senders.ts'
@@ -15,13 +16,15 @@ import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluste
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
-import { putEvent } from '../../cluster-state/events.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
-import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { readLocalRecord, readRecord } from '../../cluster-state/record-access.ts'
+import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { findMachineToWakeForJob } from './job-copies.ts'
 import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
-import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from '../../power/send-wake.ts'
+import type { AskBmc } from '../../power/bmc-calls.ts'
+import { type Bmc, bmcOf } from '../../power/bmcs.ts'
+import { readWakeTarget, type SendWakeOnLanFrom } from '../../power/send-wake.ts'
+import { asResult, switchOn, type SwitchResult } from '../../power/switch-on.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
@@ -35,12 +38,21 @@ export interface WakesOptions {
   readonly context: ControllerContext
   readonly leaderTerm: LeaderTerm
   readonly sendWakeOnLanFrom: SendWakeOnLanFrom
+  readonly askBmc: AskBmc
+}
+
+/** What a pass reads at most once, and only if it is needed. */
+export interface Ways {
+  readonly senders: () => WakeSenders<MachineRecord>
+  readonly bmcs: () => Promise<readonly Bmc[]>
 }
 
 interface SentPackets {
   readonly lastMs: number
   /** The ids of the nodes that claim to have sent Wake-on-LAN packets. The latest sender comes last. */
   readonly senders: readonly string[]
+  /** Why the machine's BMC has failed last. */
+  readonly bmcError: JangadaError | undefined
 }
 
 /** All maps are keyed by machine id. All times in them are on the monotonic clock. */
@@ -66,7 +78,7 @@ export class Wakes {
     }
   }
 
-  /** Chooses machines for the waiting units, and marks them as `waking`. `advance` sends the packets. */
+  /** Chooses machines for the waiting units, and marks them as `waking`. `advance` switches them on. */
   async planAndBegin(heldBack: readonly HeldBackUnits[]): Promise<WakePlan> {
     const { context, leaderTerm } = this.#options
     const { clock } = context
@@ -139,7 +151,7 @@ export class Wakes {
   async advance(
     stored: StoredMachine,
     power: PowerRecord,
-    senders: () => WakeSenders<MachineRecord>,
+    ways: Ways,
     timeoutMs: number,
   ): Promise<void> {
     const nowMs = this.#options.context.clock.monotonicMs()
@@ -154,29 +166,52 @@ export class Wakes {
     })
     if (step === 'give-up') return this.#giveUp(stored, timeoutMs, nowMs - waitedMs)
     if (step === 'wait') return
+    // A BMC that has refused a login is not asked again, because it might lock the user out.
+    const bmc = isLoginRefusal(sent?.bmcError) ? undefined : bmcOf(await ways.bmcs(), id)
     const earlier = sent?.senders ?? []
-    const sender = await this.#send(stored.value, senders(), earlier)
-    // Postpone only if no packet was ever sent. After a packet, the machine may be booting even if the sender is gone.
-    if (sender === undefined && sent === undefined) return this.#postpone(stored, power)
+    const isCycle = power.cause === 'lost'
+    const result =
+      isCycle && stored.value.seenOff !== true
+        ? await this.#cutPower(stored, bmc)
+        : await this.#send(stored.value, bmc, ways.senders(), earlier)
+    const sender = result.sender?.id
+    const bmcError = result.bmc ? undefined : (result.bmcError ?? sent?.bmcError)
+    // Postpone only if nothing was ever sent. After a packet, the machine may be booting even if the sender is gone.
+    if (!isCycle && (sender ?? result.bmc ?? sent) === undefined)
+      return this.#postpone(stored, power, bmcError)
     const latest =
       sender === undefined ? earlier : [...earlier.filter((each) => each !== sender), sender]
-    this.#sent.set(id, { lastMs: nowMs, senders: latest })
+    this.#sent.set(id, { lastMs: nowMs, senders: latest, bmcError })
   }
 
-  /** Resolves with the id of the sender; undefined if no node is on the link of the machine. */
+  /** The first half of a power cycle. The record says how far it is, so the next leader can finish it. */
+  async #cutPower(stored: StoredMachine, bmc: Bmc | undefined): Promise<SwitchResult> {
+    const { context, leaderTerm, askBmc } = this.#options
+    const latest = await readRecord(context.store, machines, stored.value.id)
+    assertStillLeading(leaderTerm)
+    if (bmc?.isVerified !== true || latest?.modRevision !== stored.modRevision) return {}
+    const answer = await askBmc(bmc, 'off').catch(asResult)
+    if (!isJangadaError(answer) && (await this.#records.writeSeenOff(stored))) return {}
+    // If the machine has come back just before the cut, no record says any more that it must be switched on.
+    const now = await readRecord(context.store, machines, stored.value.id)
+    if (now?.value.power?.cause !== 'lost') await askBmc(bmc, 'on', stored.value)
+    return isJangadaError(answer) ? { bmcError: answer } : {}
+  }
+
   async #send(
-    { id, address }: MachineRecord,
+    record: MachineRecord,
+    bmc: Bmc | undefined,
     senders: WakeSenders<MachineRecord>,
     earlier: readonly string[],
-  ): Promise<string | undefined> {
-    const { context, sendWakeOnLanFrom } = this.#options
-    const macs = (await readLocalRecord(context.store, admissions, id))?.value.macs ?? []
-    const target = await readWakeTarget(context.store, macs, [address])
+  ): Promise<SwitchResult> {
+    const { store, log } = this.#options.context
+    const macs = (await readLocalRecord(store, admissions, record.id))?.value.macs ?? []
+    const target = await readWakeTarget(store, macs, [record.address])
     // The nodes take turns, because a node may claim to have sent packets that never arrive.
     const nodes = senders
       .nearestTo(target.addresses)
       .toSorted((a, b) => earlier.indexOf(a.id) - earlier.indexOf(b.id))
-    return (await sendWake({ sendWakeOnLanFrom, log: context.log }, nodes, target))?.sender.id
+    return switchOn({ ...this.#options, log }, { ...target, bmc, record }, nodes)
   }
 
   /** The machine counts as lost from now on: it raises an alert, and is not woken again. */
@@ -184,8 +219,8 @@ export class Wakes {
     const { clock } = this.#options.context
     const machine = stored.value
     const message =
-      `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. ` +
-      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada machine power on ${shellSafeMachineName(machine)}"`
+      `${machine.name} is not ready ${timeoutMs / 1000} s after it was told to switch on${bmcNote(this.#sent.get(machine.id)?.bmcError)}, and now counts as lost. ` +
+      `Next: check its power, and its BMC or Wake-on-LAN in its firmware, and run "jangada machine power on ${shellSafeMachineName(machine)}"`
     const event = { kind: 'machine.wake-failed', severity: 'alarm', message } as const
     const value = { ...machine, statusSinceMs: clock.wallMs(), wakeFailed: true as const }
     if (!(await this.#records.write({ ...stored, value }, undefined, event))) return
@@ -194,25 +229,34 @@ export class Wakes {
   }
 
   async #reportPause(last: MachineRecord, pauseMs: number): Promise<void> {
-    const { context, leaderTerm } = this.#options
     const message =
       `several machines in a row did not wake, so the leader wakes no other for ${pauseMs / 60_000} minutes. ` +
       `Next: check the boot nodes and the network, and run "jangada machine power on ${shellSafeMachineName(last)}"`
-    const then = [putEvent(context, { kind: 'machine.waking-paused', severity: 'alarm', message })]
-    await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
+    await this.#records.report({ kind: 'machine.waking-paused', severity: 'alarm', message })
   }
 
-  async #postpone(stored: StoredMachine, { cause }: PowerRecord): Promise<void> {
+  async #postpone(
+    stored: StoredMachine,
+    { cause }: PowerRecord,
+    bmcError: JangadaError | undefined,
+  ): Promise<void> {
     const { id, name, address } = stored.value
     const untilMs = this.#options.context.clock.monotonicMs() + unreachableBackoffMs
     this.#unreachableUntilMs.set(machineId(id), untilMs)
     const message =
-      `${name} cannot be woken, because no ready node is on its link (${address}). The leader tries again in ` +
+      `${name} cannot be woken${bmcNote(bmcError)}, because no ready node is on its link (${address}). The leader tries again in ` +
       `${unreachableBackoffMs / 60_000} minutes if it still needs the machine. Next: switch a machine on that link on by hand`
     const event = { kind: 'machine.wake-failed', severity: 'warning', message } as const
     await this.#records.write(stored, { state: 'off', cause }, event)
   }
 }
+
+const isLoginRefusal = (error: JangadaError | undefined): boolean =>
+  error?.code === 'JGD_BMC_PASSWORD' || error?.code === 'JGD_BMC_USER'
+
+/** Only the code, because the events are public. */
+const bmcNote = (error: JangadaError | undefined): string =>
+  error === undefined ? '' : ` (its BMC fails with ${error.code})`
 
 const countWaking = (all: readonly MachineRecord[]): number =>
   all.filter(({ power }) => power?.state === 'waking').length

@@ -9,6 +9,7 @@ import { type MachineId, machineId } from '../../../base/ids.ts'
 import type { ImageManifest } from '../../../base/machines/image-manifest.ts'
 import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { countBootDrives } from '../../../core/disks/boot-drives.ts'
+import { bootsFromNetwork } from '../../../core/power/stays-on.ts'
 import type { EventKind } from '../../../core/records/event-kinds.ts'
 import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -32,7 +33,14 @@ import { readVolumeModel } from '../../volumes/operations.ts'
 import { findDrainObstacle } from '../../cluster-state/drain-progress.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readLocalRecord, readRecord, unchanged } from '../../cluster-state/record-access.ts'
+import {
+  readLocalRecord,
+  readRecord,
+  timeSlicedReader,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
+import type { AskBmc } from '../../power/bmc-calls.ts'
+import { bmcOf, readBmcs } from '../../power/bmcs.ts'
 import type { ImageRequest } from '../../upgrade/messages.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { DrainDeadlines } from '../placement/drain-deadlines.ts'
@@ -42,6 +50,7 @@ export interface ImageStepsOptions {
   readonly leaderTerm: LeaderTerm
   /** Rejects when the machine does not answer. */
   readonly sendImageRequest: (machine: MachineId, request: ImageRequest) => Promise<MachineReport>
+  readonly askBmc: AskBmc
 }
 
 /** Guards and operations to commit together with the upgrade record. */
@@ -145,6 +154,7 @@ export class ImageSteps {
         return { kind: 'write', turn: current.turn, ...writes }
       }
       case 'record-reboot': {
+        await this.#setNetworkBoot(stored.value)
         const units = step.units.slice(0, awaitedUnitsMax)
         const turn = { stage: 'reboot', bootId: step.bootId, units } as const
         const event = this.#event(
@@ -173,6 +183,17 @@ export class ImageSteps {
       default:
         return assertNever(step)
     }
+  }
+
+  /** The firmware of a machine that was booted by its BMC may prefer a disk. If this fails, the reboot will show it. */
+  async #setNetworkBoot(machine: MachineRecord): Promise<void> {
+    const { context, askBmc } = this.#options
+    if (!bootsFromNetwork(machine)) return
+    const bmc = bmcOf(await readBmcs(timeSlicedReader(context)), machine.id)
+    if (bmc?.isVerified !== true) return
+    await askBmc(bmc, 'netboot').catch((error: unknown) =>
+      context.log.warn('cannot set a network boot', { cause: describeError(error) }),
+    )
   }
 
   /** Does nothing if an operator has paused the upgrade meanwhile, or if another member leads. */

@@ -51,6 +51,23 @@ export interface AddBackupTargetRequest {
   }
 }
 
+export interface AddBmcRequest {
+  /**
+   * Such as `redfish://root@10.0.9.4`.
+   * @maxLength 512
+   */
+  url: string
+  /**
+   * @minLength 1
+   * @maxLength 256
+   */
+  password: string
+  /** The machine of the BMC, if the UUID does not show it. */
+  machine?: string
+  /** Refuses the BMC unless it is verified for this machine id. */
+  proposedBy?: string
+}
+
 export interface AddCertificateRequest {
   /**
    * The certificate, followed by its intermediate certificates.
@@ -625,6 +642,57 @@ export interface BlobStored {
   digest: string
 }
 
+/** A baseboard management controller. */
+export interface Bmc {
+  /** The host of the BMC. It can stand for the machine in the routes for power. */
+  name: string
+  protocol: 'ipmi' | 'redfish'
+  /** The SHA-256 of the pinned certificate. */
+  certificate: string | null
+  machine: {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    status: 'pending' | 'admitted' | 'ready' | 'off' | 'lost' | 'left'
+  } | null
+  /** Only this BMC and this admitted machine have the system UUID. */
+  isVerified: boolean
+}
+
+/** A BMC, and what it has just said. */
+export interface BmcState {
+  /** The host of the BMC. It can stand for the machine in the routes for power. */
+  name: string
+  protocol: 'ipmi' | 'redfish'
+  /** The SHA-256 of the pinned certificate. */
+  certificate: string | null
+  machine: {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    status: 'pending' | 'admitted' | 'ready' | 'off' | 'lost' | 'left'
+  } | null
+  /** Only this BMC and this admitted machine have the system UUID. */
+  isVerified: boolean
+  /** The power was on, before any command. */
+  isOn: boolean
+}
+
+/** The BMCs of the cluster. */
+export interface BmcsResponse {
+  bmcs: readonly Bmc[]
+  /** The machines without a BMC that report the address of one. Nobody has checked it. */
+  proposals: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    address: string
+  }[]
+}
+
 /** The latest network boot of one machine. */
 export interface BootRow {
   /** The MAC address of the network card that boots. */
@@ -862,6 +930,13 @@ export interface ChecksResponse {
     /** The version of its engine; null if that does not answer. */
     engine: string | null
   }[]
+}
+
+export interface CommandBmcRequest {
+  /** `netboot` applies to the next start. */
+  command: 'off' | 'cycle' | 'netboot'
+  /** Cut the power of a machine that is ready, or would lose data. */
+  force?: boolean
 }
 
 export interface CompactHistoryRequest {
@@ -2607,8 +2682,8 @@ export interface PlanUnitsRequest {
 export interface Power {
   /** `draining`: the machine shuts down when its units have moved. */
   state: 'draining' | 'shutting-down' | 'off' | 'waking'
-  /** Why the machine is or was switched off. */
-  cause: 'operator' | 'idle'
+  /** Why the machine is or was switched off. `lost`: a power cycle. */
+  cause: 'operator' | 'idle' | 'lost'
   /** When the machine entered the state; for `off`, when its shutdown began. In Unix milliseconds. */
   sinceMs: number
 }
@@ -2628,7 +2703,7 @@ export interface PowerOffResponse {
   power: Power
 }
 
-/** The result of Wake-on-LAN. */
+/** How a machine was switched on. */
 export interface PowerOnResponse {
   /** The id of the machine; null if it has never asked to join. */
   machine: string | null
@@ -2636,7 +2711,11 @@ export interface PowerOnResponse {
   name: string
   /** The machine is on already, so nothing was sent. */
   isReady: boolean
-  /** The name of the node that sent the packets. */
+  /** Absent unless its BMC has answered. */
+  byBmc?: 'switched-on' | 'was-on'
+  /** Why its BMC has failed, so that Wake-on-LAN was used. */
+  bmcProblem?: string
+  /** The name of the node that sent Wake-on-LAN packets. */
   sender: string | null
   /** The network interfaces on which the packets were sent. */
   links: readonly string[]
@@ -4967,7 +5046,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/boots`, query })
   }
 
-  /** Switches a machine on by Wake-on-LAN, from a node on its LAN, or cancels its power-off. */
+  /** Switches a machine on by its BMC or by Wake-on-LAN, or cancels its power-off. */
   powerOnMachine(id: string): Promise<PowerOnResponse> {
     return this.requestJson({
       method: 'POST',
@@ -4981,6 +5060,41 @@ export abstract class Operations {
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/power-off`,
       body,
+    })
+  }
+
+  /** Lists the BMCs. */
+  listBmcs(): Promise<BmcsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/bmcs` })
+  }
+
+  /** Logs in to a BMC, and stores it or its new password. */
+  addBmc(body: Loose<AddBmcRequest>): Promise<BmcState> {
+    return this.requestJson({ method: 'POST', path: `/v1/bmcs`, body })
+  }
+
+  /** Asks a machine's BMC whether the power is on. */
+  askBmc(id: string): Promise<BmcState> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/machines/${encodeURIComponent(id)}/bmc`,
+    })
+  }
+
+  /** Cuts or cycles the power of a machine, or sets a network boot; needs no quorum. */
+  commandBmc(id: string, body: Loose<CommandBmcRequest>): Promise<BmcState> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/machines/${encodeURIComponent(id)}/bmc`,
+      body,
+    })
+  }
+
+  /** Forgets a machine's BMC and its password. */
+  removeBmc(id: string): Promise<Bmc> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/machines/${encodeURIComponent(id)}/bmc`,
     })
   }
 

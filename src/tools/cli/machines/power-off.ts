@@ -2,7 +2,8 @@ import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { defineCommand, type GlobalArguments } from '../command.ts'
 import { countText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
+import { printJson, printResult } from '../output.ts'
+import { labelOf } from './bmc.ts'
 import { findMachine, remainingUnits, stuckMs } from './drain-machine.ts'
 import { machinePositional } from './machine-positional.ts'
 
@@ -19,6 +20,7 @@ export const off = defineCommand({
           type: 'boolean',
           describe: 'Switch it off even if it might not wake again, or has volumes only in memory',
         },
+        now: { type: 'boolean', describe: 'Cut the power by the BMC, without a drain or shutdown' },
         block: {
           type: 'boolean',
           default: true,
@@ -28,11 +30,15 @@ export const off = defineCommand({
       .example('$0 machine power off n4', '')
       .epilogue(
         'The cluster wakes the machine when unplaced units need it. To keep it off, drain it ' +
-          'first. A lost machine is only marked as off. See "jangada docs power".',
+          'first. A lost machine without a BMC is only marked as off. After --now, a machine is lost, and is not woken. See "jangada docs power".',
       ),
   handler: async (args) => {
     const { environment, machine, force, block, json, setExitCode } = args
     const node = openNode(args)
+    if (args.now) {
+      const bmc = await node.commandBmc(machine, { command: 'off', force: force === true })
+      return printResult(args, bmc, `${labelOf(bmc)} is off\n`)
+    }
     const response = await node.powerOffMachine(machine, { ...(force && { force }) })
     const print = (line: string): void => {
       if (!json) environment.printLines(`${line}\n`)

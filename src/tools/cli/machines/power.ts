@@ -5,6 +5,8 @@ import { durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
+import { cycle, netboot, status } from './bmc.ts'
+import { bmc } from './bmc-add.ts'
 import { machinePositional } from './machine-positional.ts'
 import { off } from './power-off.ts'
 
@@ -14,12 +16,12 @@ const defaultTimeoutMs = 300_000
 
 const on = defineCommand({
   command: 'on <machine>',
-  describe: 'Switch a machine on by Wake-on-LAN, and wait until it boots',
+  describe: 'Switch a machine on by its BMC or Wake-on-LAN, and wait until it boots',
   builder: (yargs) =>
     yargs
       .positional('machine', {
         ...machinePositional,
-        describe: 'Name, id or MAC address of the machine',
+        describe: 'Name, id or MAC address of the machine, or the address of its BMC',
       })
       .options({
         timeout: duration('Stop waiting after this time, such as 30s or 10m (default 5m)'),
@@ -34,20 +36,25 @@ const on = defineCommand({
         ['$0 machine power on 52:54:00:12:34:56', ''],
       ])
       .epilogue(
-        'Another machine on the same LAN sends the packet. Wake-on-LAN must be enabled in the firmware of the ' +
-          'machine. This command cancels a pending power-off. The exit code is 1 if the machine does not boot in time.',
+        'Without a BMC, another machine on the same LAN sends a packet, and Wake-on-LAN must be enabled in the ' +
+          'firmware. This command cancels a pending power-off. The exit code is 1 if the machine does not boot in time.',
       ),
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
     const node = openNode(args)
     const response = await node.powerOnMachine(machine)
-    const { name, isReady, sender, links } = response
+    const { name, isReady, sender, links, byBmc, bmcProblem } = response
     const print = (line: string): void => {
       if (!json) environment.printLines(`${line}\n`)
     }
+    if (bmcProblem !== undefined) environment.stderr([`warning: ${bmcProblem}`])
     if (isReady) print(`${name} is on and ready`)
+    else if (byBmc)
+      print(`${name} ${byBmc === 'was-on' ? 'is on already, but not ready' : 'is switched on'}`)
     else print(`${sender} has sent Wake-on-LAN packets to ${name} on ${links.join(', ')}`)
-    const hasStartedBooting = isReady || (block && (await waitForBoot(args, node, response, print)))
+    // Unlike Wake-on-LAN, a BMC confirms the command.
+    const hasStartedBooting =
+      isReady || byBmc !== undefined || (block && (await waitForBoot(args, node, response, print)))
     if (json) printJson(environment, { ...response, hasStartedBooting })
     if (block && !hasStartedBooting) setExitCode(1)
   },
@@ -99,9 +106,15 @@ async function hasBegunToBoot(
   if (boots.some(({ stages }) => (stages[0]?.beganMs ?? 0) >= sentMs)) return true
   const { machines } = await node.listMachines()
   return machines.some(
-    ({ id, status, statusSinceMs }) =>
-      id === machine && status === 'ready' && statusSinceMs >= sentMs,
+    (each) => each.id === machine && each.status === 'ready' && each.statusSinceMs >= sentMs,
   )
 }
 
-export const power = defineGroup('power', 'Switch machines on and off', [on, off])
+export const power = defineGroup('power', 'Switch machines on and off', [
+  on,
+  off,
+  cycle,
+  status,
+  netboot,
+  bmc,
+])

@@ -1,0 +1,50 @@
+/**
+ * Decides which machine a BMC belongs to. A BMC is *verified* if exactly one admitted machine has its system UUID, and no
+ * other BMC has that UUID. Only a verified BMC proves that a machine is off, or cuts the power without an operator.
+ */
+import type { BmcRecord } from '../records/schemas/power.ts'
+
+export interface Claimant {
+  readonly id: string
+  /** The machine's SMBIOS UUID when it was admitted, as 32 hex digits. Never a placeholder. */
+  readonly uuid: string
+  /** Any host can ask for admission with any UUID, so it must not take a BMC from an admitted machine. */
+  readonly isAdmitted: boolean
+}
+
+export interface BmcOwner {
+  readonly machine: string
+  readonly isVerified: boolean
+}
+
+/** BMCs send a UUID in the order of its text, in that of SMBIOS, or backwards, as IPMI specifies. */
+function byteOrdersOf(uuid: string): ReadonlySet<string> {
+  const reversed = (from: number, to: number): string =>
+    (uuid.slice(from, to).match(/../g) ?? []).toReversed().join('')
+  const smbios = reversed(0, 8) + reversed(8, 12) + reversed(12, 16) + uuid.slice(16)
+  return new Set([uuid, smbios, reversed(0, 32)])
+}
+
+/** Returns the owner of each BMC that has one. A machine owns at most one BMC, and one that names it comes first. */
+export function findBmcOwners<Bmc extends Pick<BmcRecord, 'address' | 'machine'>>(
+  bmcs: readonly Bmc[],
+  claimants: readonly Claimant[],
+): ReadonlyMap<Bmc, BmcOwner> {
+  const byUuid = Map.groupBy(claimants, ({ uuid }) => uuid)
+  const matches = bmcs.map((bmc) => {
+    const all = [...byteOrdersOf(bmc.address.uuid ?? '')].flatMap((each) => byUuid.get(each) ?? [])
+    const admitted = all.filter(({ isAdmitted }) => isAdmitted)
+    const [only, other] = admitted.length > 0 ? admitted : all
+    return { bmc, match: other === undefined ? only : undefined }
+  })
+  const matching = Map.groupBy(matches, ({ match }) => match?.id)
+  const naming = Map.groupBy(bmcs, ({ machine }) => machine)
+  const owners = new Map<Bmc, BmcOwner>()
+  for (const { bmc, match } of matches) {
+    const sole = matching.get(match?.id)?.length === 1 ? match : undefined
+    const machine = bmc.machine ?? sole?.id
+    if (machine === undefined || naming.get(machine)?.some((other) => other !== bmc)) continue
+    owners.set(bmc, { machine, isVerified: sole?.id === machine && sole.isAdmitted })
+  }
+  return owners
+}
