@@ -23,12 +23,14 @@ const intended: readonly (readonly [RegExp, reason: string])[] = [
   [/^\S+ \S+\/\.jangada\.Dockerfile: - →/, 'the engine finds the Dockerfile in the context'],
   [/^Config\.Labels\.deploy\.labels\.\S+: - →/, 'proxies read the labels of a service'],
   [/^file \/(?:run\/secrets\/)?one: \S+ 0:0 → -r--r--[r-]-- /, '"uid", "gid" and "mode" apply'],
+  [/^content \S*\/one: - → d41d8cd98f00b204e9800998ecf8427e/, '/dev/null becomes an empty file'],
   [/^variable (?:FLOAT_\w+|DATE):/, 'a date or a number stays as it is written'],
 ]
 
 /** A warning that matches the first pattern explains the differences of its service that match the second. */
 const warned: readonly (readonly [warning: RegExp, difference: RegExp])[] = [
   [/gets a volume that starts/, /^(?:file|content) /],
+  [/publishes no ports/, /^(?:Config\.ExposedPorts|HostConfig\.PortBindings)/],
   [/would first try to pull/, /^(?:file|content) \/(?:built|marker)|^(?:arguments|variable|user)/],
 ]
 

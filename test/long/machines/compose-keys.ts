@@ -23,6 +23,8 @@ const reasons: readonly (readonly [RegExp, string])[] = [
   [/^(?:\/?models|develop|deploy\.(?:update|rollback)_config)/, '"up" does not use it'],
   [/^external_links/, 'it needs a container outside the project'],
   [/^devices\[\]\.(?:source|target)/, 'Docker Compose cannot start it without permissions'],
+  [/^(?:pre_start|post_start)/, 'the project "hooks" compares it'],
+  [/^depends_on.*service_completed/, "the probe's containers never end"],
   [/^profiles /, 'it starts no container'],
 ]
 
@@ -48,9 +50,13 @@ const fileOf = (cases: readonly SchemaCase[]): unknown =>
 
 function projectOf(cases: readonly SchemaCase[]): Project {
   const half = Math.ceil(cases.length / 2)
+  const file = new yaml.Document(fileOf(cases))
+  // Docker Compose gives a built image the name in `image`, which the other projects use too.
+  if (file.hasIn(['services', 'web', 'build']))
+    file.setIn(['services', 'web', 'image'], '${COMPOSE_PROJECT_NAME}-web')
   return {
     name: cases.map(({ path }) => path).join(' '),
-    files: { ...schemaFiles, 'compose.yaml': yaml.stringify(fileOf(cases)) },
+    files: { ...schemaFiles, 'compose.yaml': String(file) },
     ...(cases.length > 1 && { halves: [cases.slice(0, half), cases.slice(half)].map(projectOf) }),
   }
 }

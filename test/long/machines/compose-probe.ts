@@ -3,7 +3,7 @@
  * asked for. The facts of two runs of one file can be compared, because they contain no ids and no assigned addresses.
  *
  * The engine's init process is replaced by one that only sleeps. So a container starts with its real arguments, and
- * never runs them. The image has no `/bin/sh`, so the health checks of other people's files do not run either.
+ * never runs them, unless they name the script `/hook`. The image has no `/bin/sh`, so the health checks of other people's files do not run either.
  */
 import type { Rack } from '../../../rack/rack.ts'
 import type { Reference } from '../../corpus/compose-reference.ts'
@@ -18,7 +18,10 @@ export type Reports = ReadonlyMap<string, ReadonlyMap<string, string>>
 type Fact = readonly [name: string, value: string]
 
 const setUp = String.raw`
-printf '#!/bin/busybox sh\n[ $1 = --version ] || exec /bin/busybox sleep 9999\n' >/srv/init; chmod 755 /srv/init
+cat >/srv/init <<'END'; chmod 755 /srv/init
+#!/bin/busybox sh
+case "$*" in --version) ;; *' /hook '*) shift; exec "$@" ;; *) exec /bin/busybox sleep 9999 ;; esac
+END
 cd $(mktemp -d); chmod 755 .; mkdir bin etc defaults; cp /bin/busybox bin; echo image >defaults/file; chown -R 1000:1000 defaults
 printf 'root:x:0:0::/root:\napp:x:1000:1000::/home/app:\n' >etc/passwd; printf 'root:x:0:\napp:x:1000:\nstaff:x:50:app\n' >etc/group
 tar -c . | docker import -c 'ENV MODE=image' -c 'ENTRYPOINT ["/bin/busybox"]' -c 'CMD ["sleep", "9999"]' - ${probeImage}

@@ -148,6 +148,26 @@ secrets: {one: {file: one}}`,
     },
   },
   {
+    name: 'hooks',
+    files: {
+      // The probe lists the volume, so the name of a file carries what the hook has seen.
+      hook: `capabilities=$(awk '/^CapEff/ { print $2 }' /proc/self/status)
+        touch "/defaults/$1 $(id -u):$(id -g) $(pwd | tr / _) $MODE $OWN $capabilities"`,
+      'compose.yaml': `services:
+  hooked:
+    {${alone}, user: app, working_dir: /etc, environment: {OWN: own}, volumes: ["seen:/defaults", "./hook:/hook:ro"],
+    pre_start: [
+      {command: sh /hook first},
+      {command: [sh, /hook, second], image: busybox, user: "1000:50", working_dir: /bin, environment: [MODE=hook]}],
+    post_start: [
+      {command: /bin/busybox sh /hook third},
+      {command: [/bin/busybox, sh, /hook, fourth], user: root, working_dir: /bin, environment: {OWN: hook}},
+      {command: /bin/busybox sh /hook fifth, user: root, privileged: true}]}
+  waits: {${alone}, depends_on: [hooked], volumes: ["seen:/defaults"]}
+volumes: {seen: {}}`,
+    },
+  },
+  {
     name: 'images',
     files: {
       ...{ 'app/Dockerfile': dockerfile, 'app/tool': 'a', 'app/a.log': '', 'app/keep.log': '' },
