@@ -30,6 +30,7 @@ const intended: readonly (readonly [RegExp, reason: string])[] = [
 /** A warning that matches the first pattern explains the differences of its service that match the second. */
 const warned: readonly (readonly [warning: RegExp, difference: RegExp])[] = [
   [/gets a volume that starts/, /^(?:file|content) /],
+  [/link_local_ips/, /LinkLocalIPs/],
   [/publishes no ports/, /^(?:Config\.ExposedPorts|HostConfig\.PortBindings)/],
   [/would first try to pull/, /^(?:file|content) \/(?:built|marker)|^(?:arguments|variable|user)/],
 ]

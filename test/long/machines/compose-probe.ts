@@ -50,7 +50,8 @@ say resolver "$(tr '\n' ';' </etc/resolv.conf)"; say hosts "$(grep -v "$(hostnam
 say gateway "$(ip -4 route | awk '/^default/ { print $3 }')"
 say devices "$(cd /dev; echo *)"
 awk '/^(Cap|NoNewPrivs|Seccomp:|Umask|Cpus_allowed_list)/ { print "process " $1 "\t" $2 }' /proc/$$/status
-sed -nE 's/^Max (.{21}) (.*)/limit \1\t\2/p' /proc/$$/limits | tr -s ' ' | sed 's/ \t/\t/'
+# runc sometimes raises the soft limit of open files. The engine's settings show what was asked for.
+sed -nE 's/^(Max open files +)[0-9]+/\1-/; s/^Max (.{21}) (.*)/limit \1\t\2/p' /proc/$$/limits | tr -s ' ' | sed 's/ \t/\t/'
 awk '{ options = $6; gsub(/,(relatime|nosuid|nodev)/, "", options); print "mount " $5 "\t" options ($7 ~ /shared/ ? ",shared" : "") }
   $4 == "/" && / - tmpfs / { print "tmpfs " $5 "\t" $6 "," $NF }' /proc/$$/mountinfo
 for name in $1; do

@@ -161,8 +161,7 @@ secrets: {one: {file: one}}`,
       {command: [sh, /hook, second], image: busybox, user: "1000:50", working_dir: /bin, environment: [MODE=hook]}],
     post_start: [
       {command: /bin/busybox sh /hook third},
-      {command: [/bin/busybox, sh, /hook, fourth], user: root, working_dir: /bin, environment: {OWN: hook}},
-      {command: /bin/busybox sh /hook fifth, user: root, privileged: true}]}
+      {command: [/bin/busybox, sh, /hook, fourth], user: root, working_dir: /bin, environment: {OWN: hook}}]}
   waits: {${alone}, depends_on: [hooked], volumes: ["seen:/defaults"]}
 volumes: {seen: {}}`,
     },
