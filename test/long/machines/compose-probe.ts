@@ -52,7 +52,9 @@ say devices "$(cd /dev; echo *)"
 awk '/^(Cap|NoNewPrivs|Seccomp:|Umask|Cpus_allowed_list)/ { print "process " $1 "\t" $2 }' /proc/$$/status
 # runc sometimes raises the soft limit of open files. The engine's settings show what was asked for.
 sed -nE 's/^(Max open files +)[0-9]+/\1-/; s/^Max (.{21}) (.*)/limit \1\t\2/p' /proc/$$/limits | tr -s ' ' | sed 's/ \t/\t/'
-awk '{ options = $6; gsub(/,(relatime|nosuid|nodev)/, "", options); print "mount " $5 "\t" options ($7 ~ /shared/ ? ",shared" : "") }
+# Below a path of the host, the mounts of other containers come and go.
+awk '$5 ~ /\/[0-9a-f]{12}/ { next }
+  { options = $6; gsub(/,(relatime|nosuid|nodev)/, "", options); print "mount " $5 "\t" options ($7 ~ /shared/ ? ",shared" : "") }
   $4 == "/" && / - tmpfs / { print "tmpfs " $5 "\t" $6 "," $NF }' /proc/$$/mountinfo
 for name in $1; do
   say "name $name" "$(nslookup -type=a $name | awk '/^Name:/ { found = 1 } found && /^Address/ { print $2 }' | tr '\n' ' ')" &
