@@ -60,6 +60,8 @@ export interface HttpLimits extends ResponseLimits {
 export interface ListenerOptions {
   readonly limits?: Partial<HttpLimits>
   readonly metrics?: Metrics
+  /** Called for each request of GRUB, before the response. */
+  readonly onGrubRequest?: (socket: Socket) => void
   /**
    * True when a machine of the cluster has this address. Some connections are reserved for these
    * machines.
@@ -142,7 +144,7 @@ export async function openListener(
   api: Api,
   address: ListenerAddress,
   log: Log,
-  { limits, metrics, isMachineAddress = () => false }: ListenerOptions = {},
+  { limits, metrics, onGrubRequest, isMachineAddress = () => false }: ListenerOptions = {},
 ): Promise<OpenListener> {
   let identity = address.kind === 'tls' ? new TlsIdentity(address.identity) : undefined
   const { bodyDeadlineMs, connections, ...responseLimits } = {
@@ -174,6 +176,7 @@ export async function openListener(
   let requestCount = 0
   server.on('request', (request, response) => {
     requestCount += 1
+    if (request.headers['user-agent']?.startsWith('GRUB')) onGrubRequest?.(request.socket)
     app.routing(request, response)
   })
   const sockets = openSocketsOf(server)
