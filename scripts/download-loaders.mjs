@@ -8,9 +8,9 @@
 import { copyFileSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import path from 'node:path'
 import { signedLoadersDirectory } from './lib/loaders.mjs'
-import { downloadPackages } from '../src/tools/image/apt-download.ts'
-import { machineSources } from '../src/tools/image/build.ts'
-import { listPackageFiles, packagesFile, sourceLines, unpack } from '../src/tools/image/packages.ts'
+import { openApt } from '../src/tools/image/apt-download.ts'
+import { machineSources, sourceLines } from '../src/tools/image/apt-sources.ts'
+import { listPackageFiles, packagesFile, unpack } from '../src/tools/image/packages.ts'
 import { writeText } from '../src/platform/files/file-tree.ts'
 
 /** Debian's codename for `signedLoadersRelease`. */
@@ -21,19 +21,12 @@ const files = {
   'grub-efi-amd64-signed': ['usr/lib/grub/x86_64-efi-signed/grubnetx64.efi.signed', 'grubx64.efi'],
 }
 
-const { codename, sources } = await machineSources()
-const sourcesOfLoaders = sources.map((source) => ({
-  ...source,
-  suite: source.suite.replace(codename, codenameOfLoaders),
-}))
+const { sources } = await machineSources(codenameOfLoaders)
 const work = `${signedLoadersDirectory}.new`
 rmSync(work, { recursive: true, force: true })
 mkdirSync(`${work}/unpacked`, { recursive: true })
-const debs = await downloadPackages(
-  `${work}/apt`,
-  Object.keys(files),
-  sourceLines(sourcesOfLoaders),
-)
+const apt = await openApt(`${work}/apt`, sourceLines(sources))
+const debs = await apt.download(Object.keys(files))
 for (const deb of debs) await unpack(deb, `${work}/unpacked`)
 for (const [from, name] of Object.values(files)) {
   copyFileSync(path.join(work, 'unpacked', from), path.join(work, name))

@@ -237,6 +237,7 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
     cacheDirectory: options.cacheDirectory ?? defaultCacheDirectory,
     productVersion: version(),
     firmware: options.firmware,
+    kernel: options.kernel,
     refresh: options.refresh,
     readAsset: (name) => fromUtf8(embeddedAsset(name)),
     clock: systemClock(),

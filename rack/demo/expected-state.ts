@@ -12,7 +12,7 @@ import { containersOn, isRunning, machinesOf, type ObservedContainer, statusOf }
 export const stallMs = 60_000
 /** Listing the containers of three engines more often would slow their starts. */
 const unitsPollMs = 250
-/** The time limit of one command. It is long, because `boot image import` sends 150 MB. */
+/** The time limit of one command. It is long, because `boot image import` sends 200 MB. */
 const commandTimeoutMs = 120_000
 
 /** The examples of the repository. The demo runs from a checkout. */

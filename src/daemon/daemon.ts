@@ -227,7 +227,7 @@ async function serve(node: RunningNode, log: Log, signal: AbortSignal): Promise<
     await node.stop()
     throw error
   }
-  log.info('up', { ...node.identity, version: version() })
+  log.info('up', { ...node.identity, version: version(), machineStatus: 'started' })
   await new Promise<void>((resolve) => {
     if (signal.aborted) resolve()
     else signal.addEventListener('abort', () => resolve(), { once: true })

@@ -194,6 +194,7 @@ export async function joinWithBootArguments(
         // `jangada machines --pending` shows the same hash, so that the operator can compare the two.
         keyHash: key.keyHash,
         next: `jangada machine admit ${machineId}`,
+        machineStatus: 'pending',
       }),
     onRetry: (reason: JangadaError) => logJoinRetry(log, reason),
   }
@@ -249,6 +250,7 @@ export async function spendBootNonce(
     const onPending = (machineId: string): void =>
       log.info('the cluster has another key for this machine; waiting to be admitted again', {
         next: `jangada machine admit ${machineId}`,
+        machineStatus: 'pending',
       })
     const input = { addresses, key, facts, signal, onPending }
     const proof = await bootProofOf(boot, log, facts)

@@ -41,6 +41,8 @@ import { applyContainerFirewall } from '../platform/network/container-firewall.t
 import { kernelFloatingDevice } from '../platform/network/floating-addresses.ts'
 import { containerBridges } from '../platform/docker/bridges.ts'
 import { udpDatagrams } from '../platform/sockets/datagrams.ts'
+import { useFullSegments } from '../platform/sockets/segment-size.ts'
+import { loadSocketCalls, type SocketCalls } from '../platform/sockets/socket-calls.ts'
 import { DockerConnection } from '../platform/docker/connection.ts'
 import { readDiskSpace } from '../platform/host/limits.ts'
 import { networkBmcClient } from '../platform/bmc/client.ts'
@@ -97,6 +99,7 @@ import {
   isShuttingDown,
   isStateDurable,
   readRunningImage,
+  type RunningImage,
   rebootMachine,
 } from './machine/machine.ts'
 import { dhcpSubnetsOf, pollGatewaysAndNameServers } from './machine/node-network.ts'
@@ -197,7 +200,8 @@ export class RunningNode {
   readonly #program: InstalledProgram | undefined
   #upgrade: MachineUpgrade | undefined
   /** Undefined on a machine that does not run the system image. */
-  #image: ImageIdentity | undefined
+  #image: RunningImage | undefined
+  #socketCalls: SocketCalls | undefined
   #reboot: MachineReboot | undefined
   /**
    * Undefined while the node starts. Resolves to undefined on a machine without boot slots (copies of the system image
@@ -461,6 +465,7 @@ export class RunningNode {
     try {
       enableChainLimits(this.#config.stateDirectory)
       cacheNetworkInterfaces(this.#config.stateDirectory)
+      this.#socketCalls = loadSocketCalls(this.#config.stateDirectory)
     } catch (error) {
       this.#log.warn(
         'cannot limit the cost of TLS handshakes, or watch the network interfaces; is the state directory mounted noexec?',
@@ -562,7 +567,7 @@ export class RunningNode {
   /** Stops the units because the machine shuts down. Heartbeats go on, so no unit starts elsewhere yet. Never rejects. */
   async stopUnits(): Promise<void> {
     if (this.#agent?.knowsItsUnits !== true) return
-    this.#log.info('the machine shuts down: stopping its units')
+    this.#log.info('the machine shuts down: stopping its units', { machineStatus: 'off' })
     const context = { clock: this.#clock, signal: this.#stopController.signal }
     await stopUnits(context, this.#agent).catch((error: unknown) =>
       this.#log.warn('cannot stop all units', { cause: describeError(error) }),
@@ -855,8 +860,13 @@ export class RunningNode {
       { kind: 'tls', host, port: ports.api, identity: this.#identityFiles },
       { kind: 'socket', path: socketPath },
     ]
+    const calls = this.#socketCalls
+    const all: ListenerOptions = {
+      ...options,
+      onGrubRequest: (socket) => calls && useFullSegments(calls, socket),
+    }
     for (const address of addresses)
-      this.#listeners.push(await openListener(api, address, this.#log, options))
+      this.#listeners.push(await openListener(api, address, this.#log, all))
   }
 
   /**

@@ -2,9 +2,8 @@
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { downloadPackages } from '../../src/tools/image/apt-download.ts'
-import { machineSources } from '../../src/tools/image/build.ts'
-import { sourceLines } from '../../src/tools/image/packages.ts'
+import { openApt } from '../../src/tools/image/apt-download.ts'
+import { machineSources, sourceLines } from '../../src/tools/image/apt-sources.ts'
 import { runOrThrow } from '../../rack/processes/processes.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian-programs')
@@ -48,13 +47,9 @@ async function download(
   packages: readonly string[],
   codename: string | undefined,
 ): Promise<readonly string[]> {
-  const own = await machineSources()
-  if (codename !== undefined && codename !== own.codename) {
-    const sources = own.sources.map((source) => ({
-      ...source,
-      suite: source.suite.replace(own.codename, codename),
-    }))
-    return downloadPackages(directory, packages, sourceLines(sources))
+  if (codename !== undefined && codename !== (await machineSources()).codename) {
+    const { sources } = await machineSources(codename)
+    return (await openApt(directory, sourceLines(sources))).download(packages)
   }
   const script = 'mkdir "$0" && cd "$0" && exec apt-get download "$@"'
   await runOrThrow(['sh', '-c', script, directory, ...packages], { timeoutMs: fetchTimeoutMs })

@@ -143,18 +143,21 @@ const hashOf = (file: string) => ({ HASH: `$(sha256sum ${file} | cut -c 1-64)` }
 
 const images: readonly Story[] = [
   {
+    page: 'docs/system-image.md',
+    // The hosts of a rack cannot reach the Debian mirrors.
+    steps: { jangada: { on: 'computer', before: 'PATH=$PWD/dist:$PATH' } },
+  },
+  {
     page: 'docs/boot-profiles.md',
     selects: inSections('Images', 'Other systems'),
     steps: {
-      // The hosts of a rack cannot reach the Debian mirrors.
-      'jangada boot image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
       'jangada boot image import image': { replace: hashOf('image.tar.zst') },
       'jangada boot image import debian': { replace: hashOf('debian.tar.zst') },
       // Fake Debian's live ISO with a file system that holds our own image's kernel and root image.
       mount: {
         before: `mkdir -p iso/live; tar -x -C iso/live -f image.tar.zst
           mv iso/live/{root,filesystem}.squashfs
-          mkfs.ext4 -q -d iso debian-live-12-amd64-standard.iso 256M`,
+          mkfs.ext4 -q -d iso debian-live-12-amd64-standard.iso 384M`,
       },
     },
     cleanUp: 'umount /mnt',

@@ -80,10 +80,13 @@ const blankId = blank.uuid.replaceAll('-', '')
 const boot = { timeoutMs: bootMs, pollMs: 250 }
 const consoleOf = (name: string): Promise<string> => readFile(serialLog(rack.spec, name), 'utf8')
 
-// Without this digest, a machine still boots, but more slowly. So no other test would notice its absence.
-await t.test('the initramfs has b2sum and the BLAKE2b digest of the root image', async (t) => {
+// A machine also boots without these, so no other test would notice their absence.
+await t.test('the initramfs has microcode, and the BLAKE2b digest of the root image', async (t) => {
   const script = `cd "$1"; tar --zstd -xf "$2" initrd.img root.squashfs
-    zstd -dc initrd.img | cpio --extract --make-directories --quiet 'blake2b/*' usr/bin/b2sum
+    blocks=$(cpio --list <initrd.img 2>&1 >early | cut -d' ' -f1)
+    grep -q kernel/x86/microcode/GenuineIntel.bin early || exit
+    tail -c +$((blocks * 512 + 1)) initrd.img | zstd -dc |
+      cpio --extract --make-directories --quiet 'blake2b/*' usr/bin/b2sum
     test -x usr/bin/b2sum && b2sum --check blake2b/$(sha256sum <root.squashfs | cut -c-64) <root.squashfs`
   t.equal(await runOrThrow(['sh', '-c', script, 'sh', t.testdir(), image]), '-: OK\n')
 })

@@ -139,6 +139,8 @@ export class SimulatedMachine {
   kernelResources: readonly KernelResource[] = []
   foreignDhcpServer: ForeignServer | undefined
   dhcpSubnets: readonly DhcpSubnetRecord[] = []
+  /** The node reads it when it starts. */
+  imageDate: string | undefined
   /** The machine's mount points; undefined when the kernel does not report them. */
   mountPoints: readonly string[] | undefined
   /** What the host says about each path. */
@@ -336,6 +338,7 @@ export class SimulatedMachine {
       urlReader: this.#environment.urls.connect(clock),
       foreignDhcpServer: () => this.foreignDhcpServer,
       dhcpSubnets: () => this.dhcpSubnets,
+      imageDate: this.imageDate,
       log: this.#environment.log(this),
       join: (disk) => this.#join(disk, newProcess),
       onApiOpen: () => this.#environment.onApiOpen(),

@@ -133,6 +133,7 @@ export interface ProcessOptions {
   readonly bmcClient: BmcClient
   readonly proposedBmc: () => string | undefined
   readonly foreignDhcpServer: () => ForeignServer | undefined
+  readonly imageDate: string | undefined
   readonly dhcpSubnets: () => readonly DhcpSubnetRecord[]
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
@@ -553,6 +554,7 @@ export class SimulatedProcess {
         durable: system?.hasDisk ?? true,
         hasSystemd: true,
         ...(system && { rootImage: system.rootImage, imageId: system.imageId }),
+        ...(this.#options.imageDate !== undefined && { imageDate: this.#options.imageDate }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,
         featureLevel,

@@ -109,6 +109,24 @@ export const toImageId = (content: string): string => toHex(sha1(utf8(content)))
 
 export const imageIdOf = (manifest: ImageManifest): string => toImageId(imageContentOf(manifest))
 
+/** The form of the kernel argument `jangada.image_date`, such as `2026-12-31`. */
+export const isoDay = /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])$/
+
+/** The whole days since `imageDate`. */
+export const imageAgeDays = (imageDate: string, wallMs: number): number =>
+  Math.max(0, Math.floor((wallMs - Date.parse(imageDate)) / 86_400_000))
+
+/** The days of the images that ready machines run, the oldest first, and the number of machines that run each. */
+export function runningImages(
+  machines: Iterable<{ readonly status: string; readonly imageDate?: string }>,
+): readonly { readonly date: string; readonly machines: number }[] {
+  const counts = new Map<string, number>()
+  for (const { status, imageDate } of machines)
+    if (status === 'ready' && imageDate !== undefined)
+      counts.set(imageDate, (counts.get(imageDate) ?? 0) + 1)
+  return [...counts.keys()].toSorted().map((date) => ({ date, machines: counts.get(date) ?? 0 }))
+}
+
 /** Identifies a Jangada system image. */
 export interface ImageIdentity {
   /** The digest of the root image. */

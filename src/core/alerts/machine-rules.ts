@@ -1,5 +1,6 @@
 /** The alert rules about machines. */
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
+import { imageAgeDays, runningImages } from '../../base/machines/image-manifest.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { formatSubnet, overlap, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
@@ -170,6 +171,25 @@ const ignoredSettingsOf = (subnet: string, { machine, served }: BootLink): Probl
     `"jangada boot subnet set ${formatSubnet(served)} NAME=VALUE…"`,
   isOutdated: statusOf(machine) === 'lost',
 })
+
+/** Machines run the same few images, so there is one problem for each image. */
+export const systemImageOld: AlertRule = {
+  name: 'JangadaSystemImageOld',
+  severity: 'warning',
+  forMs: 120_000,
+  plural: 'system images are old',
+  command: 'jangada status',
+  problems: ({ machines, commonWallMs, systemImageMaxAgeDays: daysMax }) =>
+    runningImages(machines)
+      .filter(({ date }) => imageAgeDays(date, commonWallMs) > daysMax)
+      .map(({ date }) => ({
+        subject: date,
+        summary: `the system image of ${date} is older than ${daysMax} days`,
+        description:
+          `Machines run a system image without the security updates since ${date}. Next: build a new one with ` +
+          '"jangada boot image build --refresh", and roll it out: see "jangada docs system-image"',
+      })),
+}
 
 const limitConditions = [
   'FileDescriptorPressure',

@@ -60,6 +60,7 @@ export interface ClusterFacts {
     readonly key: string
   })[]
   readonly isStoreFull: boolean
+  readonly systemImageMaxAgeDays: number
   readonly jobs: readonly JobFacts[]
   /** The schedules that are not paused. */
   readonly schedules: readonly ScheduleFacts[]

@@ -17,6 +17,7 @@ import {
   nearLimit,
   overlayFailing,
   subnetSettingsIgnored,
+  systemImageOld,
 } from './machine-rules.ts'
 import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
@@ -57,4 +58,5 @@ export const rules: readonly AlertRule[] = [
   subnetSettingsIgnored,
   certificateExpiring,
   certificateOrderFailing,
+  systemImageOld,
 ]

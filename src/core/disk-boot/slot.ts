@@ -57,9 +57,7 @@ export function hasSameImage(config: string, version: SlotVersion): boolean {
 }
 
 const plainArguments = (text: string): string[] =>
-  text
-    .split(/\s+/)
-    .filter((word) => isPlainArgument(word) && !/^(jangada\.|initrd=|BOOT_IMAGE=)/.test(word))
+  text.split(/\s+/).filter((word) => isPlainArgument(word) && !/^(initrd=|BOOT_IMAGE=)/.test(word))
 
 /**
  * Returns the running kernel's arguments to reuse when booting from the disk, such as the console. The `jangada.`
@@ -68,7 +66,7 @@ const plainArguments = (text: string): string[] =>
  */
 export function reusedKernelArguments(commandLine: string): string[] {
   const [, afterImage = ''] = commandLine.split(imageIdArgument)
-  return plainArguments(afterImage)
+  return plainArguments(afterImage).filter((word) => !word.startsWith('jangada.'))
 }
 
 /** The kernel arguments of a slot with this image, in the same order as in a boot script. */

@@ -32,6 +32,8 @@ export const defaults = {
   tablesQuotaMib: 2048,
   /** The time within which a woken machine must become ready. A server's self-test can take minutes. */
   powerOnTimeoutSeconds: 300,
+  /** Debian publishes a point release, with a new kernel, about every two months. */
+  systemImageMaxAgeDays: 90,
 } as const
 
 /**
@@ -65,6 +67,7 @@ export interface Setting {
  */
 export const imageGcCeilingPercentMin = 10
 const ceilingPercentMax = 99
+const floorPercentRange = { min: 0, max: ceilingPercentMax - 1 }
 
 const oneOf = <const Word extends string>(words: readonly Word[], text: string): Word | undefined =>
   words.find((word) => word === text)
@@ -89,6 +92,7 @@ const floorOf = ({ imageGcFloorPercent = defaults.imageGcFloorPercent }: Cluster
 const idleSecondsRange = { min: 1, max: 7 * 86_400 }
 const lostSecondsRange = { min: 10, max: 86_400 }
 const powerOnTimeoutRange = { min: 10, max: 3600 }
+const imageAgeRange = { min: 1, max: 36_500 }
 
 /** Parses a whole number from `min` to `max`. Undefined for any other text. */
 function wholeNumber(
@@ -190,6 +194,20 @@ const textSetting = (
   ...texts,
 })
 
+const numberSetting = (
+  field: 'imageGcFloorPercent' | 'powerOnTimeoutSeconds' | 'systemImageMaxAgeDays',
+  range: { readonly min: number; readonly max: number },
+  texts: Pick<Setting, 'name' | 'description'> & Partial<Pick<Setting, 'values'>>,
+): Setting => ({
+  values: `${range.min} to ${range.max}`,
+  read: (settings) => String(settings[field] ?? defaults[field]),
+  withValue: (settings, text) => {
+    const value = wholeNumber(text || String(defaults[field]), range)
+    return value === undefined ? undefined : { ...settings, [field]: value }
+  },
+  ...texts,
+})
+
 /** The beginning of the fingerprint that `openssl x509 -fingerprint` prints. It only tells roots apart in a table. */
 const shortFingerprint = (pem: string): string =>
   toHex(sha1(fromBase64(pem.replaceAll(/-----.*?-----|\s/g, '')) ?? utf8(pem))).slice(0, 16)
@@ -273,17 +291,11 @@ export const settingsList: readonly Setting[] = [
       return ceiling === undefined ? undefined : { ...settings, imageGcCeilingPercent: ceiling }
     },
   },
-  {
+  numberSetting('imageGcFloorPercent', floorPercentRange, {
     name: 'image-gc-floor-percent',
-    values: `0 to ${ceilingPercentMax - 1}, below the ceiling`,
+    values: `0 to ${floorPercentRange.max}, below the ceiling`,
     description: 'percent of the disk in use at which the agent stops removing images',
-    read: (settings) => String(floorOf(settings)),
-    withValue: (settings, text) => {
-      const bounds = { min: 0, max: ceilingPercentMax - 1 }
-      const floor = wholeNumber(text || String(defaults.imageGcFloorPercent), bounds)
-      return floor === undefined ? undefined : { ...settings, imageGcFloorPercent: floor }
-    },
-  },
+  }),
   {
     name: 'netboot-disks',
     values: 'admitted, all',
@@ -315,20 +327,15 @@ export const settingsList: readonly Setting[] = [
     name: 'power-off-idle-seconds',
     description: 'time after which a machine without units is switched off',
   }),
-  {
+  numberSetting('powerOnTimeoutSeconds', powerOnTimeoutRange, {
     name: 'power-on-timeout-seconds',
-    values: `${powerOnTimeoutRange.min} to ${powerOnTimeoutRange.max}`,
     description:
       'time in which a woken machine must become ready; otherwise another machine is woken',
-    read: (settings) => String(settings.powerOnTimeoutSeconds ?? defaults.powerOnTimeoutSeconds),
-    withValue: (settings, text) => {
-      const seconds = wholeNumber(
-        text || String(defaults.powerOnTimeoutSeconds),
-        powerOnTimeoutRange,
-      )
-      return seconds === undefined ? undefined : { ...settings, powerOnTimeoutSeconds: seconds }
-    },
-  },
+  }),
+  numberSetting('systemImageMaxAgeDays', imageAgeRange, {
+    name: 'system-image-max-age-days',
+    description: 'age of a running system image at which an alert fires',
+  }),
   // These four become part of the proxy's unit file, so their checks must be strict.
   textSetting('proxyImage', /^[a-z\d][\w./:@-]{0,254}$/, {
     name: 'proxy-image',

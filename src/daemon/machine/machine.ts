@@ -1,6 +1,6 @@
 /** Facts about this machine from its kernel and its network interfaces. */
 import { JangadaError } from '../../base/errors.ts'
-import type { ImageIdentity } from '../../base/machines/image-manifest.ts'
+import { type ImageIdentity, isoDay } from '../../base/machines/image-manifest.ts'
 import { mountPointOf } from '../../core/conditions/mount-missing.ts'
 import { parseNonce } from '../../core/netboot/nonce.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
@@ -83,11 +83,15 @@ const kernelArgumentList = async (name: string): Promise<string[]> =>
   (await kernelArgument(name))?.split(',').filter(Boolean) ?? []
 
 /** The system image that this machine has booted. Undefined on a machine with an installed system. */
-export async function readRunningImage(): Promise<ImageIdentity | undefined> {
+export async function readRunningImage(): Promise<RunningImage | undefined> {
   const rootImage = await kernelArgument('sha256')
   const imageId = await kernelArgument('image')
-  return rootImage === undefined || imageId === undefined ? undefined : { rootImage, imageId }
+  if (rootImage === undefined || imageId === undefined) return undefined
+  const imageDate = (await kernelArgument('image_date')) ?? ''
+  return { rootImage, imageId, ...(isoDay.test(imageDate) && { imageDate }) }
 }
+
+export type RunningImage = ImageIdentity & { readonly imageDate?: string }
 
 /** Undefined when no cluster booted this machine. */
 export async function bootArguments(): Promise<BootArguments | undefined> {

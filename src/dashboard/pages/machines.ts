@@ -87,6 +87,7 @@ export function machinePage(page: MachinePage, frame: PageChrome): Markup {
         ),
         'In this state': system && age(system.sinceMs),
         Version: system?.version,
+        'Age of its system image': system?.imageDate && age(Date.parse(system.imageDate)),
         'Keeps its data': system && (system.hasDisk ? 'on a disk' : 'in memory'),
         Id: code(machine.id),
         Labels: labelList(machine.labels),

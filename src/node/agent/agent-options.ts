@@ -41,6 +41,7 @@ export type OwnFacts = Pick<
   | 'durable'
   | 'rootImage'
   | 'imageId'
+  | 'imageDate'
   | 'version'
   | 'featureLevel'
   | 'hasSystemd'

@@ -61,6 +61,11 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'DHCP, other DHCP servers, relays, bonds and VLANs',
     ),
     page('boot-profiles', 'Customize blank machines', 'Profiles, cloud-config and system images'),
+    page(
+      'system-image',
+      'Keep the system image current',
+      'Security updates, newer kernels and firmware',
+    ),
     page('boot-disks', 'Use disks', 'Let netbooted machines keep their state, vote and boot alone'),
     page('boot-problems', 'Troubleshoot a boot', 'Find out why a machine does not join'),
     page(

@@ -189,6 +189,8 @@ export interface ImageBuildOptions {
   readonly output: string
   /** Debian packages with firmware files. */
   readonly firmware: readonly string[]
+  /** A kernel's package, as apt names it. */
+  readonly kernel: string | undefined
   readonly cacheDirectory: string | undefined
   readonly refresh: boolean
   readonly onProgress: (line: string) => void

@@ -1,19 +1,25 @@
 /** Downloads Debian packages without installing them. */
 import path from 'node:path'
-import { makeDirectories, namesIn, writeText } from '../../platform/files/file-tree.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { makeDirectories, namesIn, readText, writeText } from '../../platform/files/file-tree.ts'
 import { runTool } from './run-tool.ts'
 
+export interface Apt {
+  /**
+   * Resolves with the paths of the files that were not downloaded before. Rejects with `JGD_USAGE` if the archives lack
+   * a package, and otherwise with `JGD_COMMAND_FAILED`.
+   */
+  download(names: readonly string[]): Promise<readonly string[]>
+  /** The day on which the newest archive was published, such as `2026-12-31`. */
+  archiveDate(): Promise<string>
+}
+
 /**
- * Downloads the named packages into `directory`, and returns the paths of their files. `sources` has the format of
- * sources.list(5). apt uses a separate state directory, so the configuration of this machine does not change. Rejects
- * with `JGD_COMMAND_FAILED`.
+ * Fetches the lists of packages. `sources` has the format of sources.list(5). apt keeps its state in `directory`, so
+ * this machine's does not change. Rejects with `JGD_COMMAND_FAILED`.
  */
-export async function downloadPackages(
-  directory: string,
-  names: readonly string[],
-  sources: readonly string[],
-): Promise<readonly string[]> {
-  const archives = path.join(directory, 'archives')
+export async function openApt(directory: string, sources: readonly string[]): Promise<Apt> {
+  const [archives, lists] = [path.join(directory, 'archives'), path.join(directory, 'state/lists')]
   for (const name of ['state/lists/partial', 'cache/archives/partial', 'archives']) {
     await makeDirectories(path.join(directory, name))
   }
@@ -28,9 +34,32 @@ export async function downloadPackages(
     'APT::Sandbox::User=root',
     'APT::Architecture=amd64',
     'Acquire::Retries=5',
+    'Acquire::Languages=none',
   ].flatMap((setting) => ['-o', setting])
-  const options = { cwd: archives }
-  await runTool('apt-get', [...settings, '-qq', 'update'], options)
-  await runTool('apt-get', [...settings, '-qq', 'download', ...names], options)
-  return (await namesIn(archives)).map((name) => path.join(archives, name))
+  const aptGet = (...words: string[]) =>
+    runTool('apt-get', [...settings, '-qq', ...words], { cwd: archives })
+  await aptGet('update')
+  return {
+    async download(names) {
+      if (names.length === 0) return []
+      const earlier = await namesIn(archives)
+      await aptGet('download', '--', ...names).catch(explainMissingPackage)
+      const added = (await namesIn(archives)).filter((name) => !earlier.includes(name))
+      return added.map((name) => path.join(archives, name))
+    },
+    async archiveDate() {
+      const releases = (await namesIn(lists)).filter((name) => name.endsWith('Release'))
+      const texts = await Promise.all(releases.map((name) => readText(path.join(lists, name))))
+      const times = texts.map((text) => Date.parse(/^Date: (.*)/m.exec(text)?.[1] ?? '') || 0)
+      return new Date(Math.max(...times)).toISOString().slice(0, 10)
+    },
+  }
+}
+
+function explainMissingPackage(error: unknown): never {
+  const reason = /^E: (Unable to locate package .*|.* was not found)$/m.exec(String(error))?.[1]
+  if (!isJangadaError(error, 'JGD_COMMAND_FAILED') || reason === undefined) throw error
+  throw new JangadaError('JGD_USAGE', `Debian lacks a package. apt says: ${reason}`, {
+    hint: 'https://packages.debian.org lists the packages',
+  })
 }

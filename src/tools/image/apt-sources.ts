@@ -2,7 +2,11 @@
  * Finds the Debian archives that this machine is configured to use. An image then comes from the same mirror,
  * with the same security updates, as the machine that builds it.
  */
+import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
+import { namesIn, readText, readTextIfExists } from '../../platform/files/file-tree.ts'
+
+const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg'
 
 export interface AptSource {
   readonly uri: string
@@ -16,6 +20,46 @@ export interface AptFile {
   readonly name: string
   readonly text: string
 }
+
+/**
+ * The archives that this machine uses, with the suites of the release `wanted`, or else of its own release. Rejects with
+ * `JGD_TOOL_MISSING`.
+ */
+export async function machineSources(
+  wanted?: string,
+): Promise<{ readonly codename: string; readonly sources: readonly AptSource[] }> {
+  const release = (await readTextIfExists('/etc/os-release')) ?? ''
+  const own = /^VERSION_CODENAME="?([a-z]+)"?$/m.exec(release)?.[1]
+  if (!/^ID="?debian"?$/m.test(release) || own === undefined) {
+    throw new JangadaError('JGD_TOOL_MISSING', 'this machine does not run a Debian release', {
+      hint: 'build the image on a machine with Debian 12 or newer, and import the file here',
+    })
+  }
+  const files: AptFile[] = []
+  const main = await readTextIfExists('/etc/apt/sources.list')
+  if (main !== undefined) files.push({ name: 'sources.list', text: main })
+  const listsDirectory = '/etc/apt/sources.list.d'
+  for (const name of await namesIn(listsDirectory)) {
+    if (!/\.(list|sources)$/.test(name)) continue
+    files.push({ name, text: await readText(path.join(listsDirectory, name)) })
+  }
+  const codename = wanted ?? own
+  const sources = debianSources(files, own)
+  return {
+    codename,
+    sources: sources.map((each) => ({ ...each, suite: each.suite.replace(own, codename) })),
+  }
+}
+
+/** The lines of a sources.list(5). */
+export const sourceLines = (
+  sources: readonly AptSource[],
+  component: 'main' | 'non-free-firmware' = 'main',
+): readonly string[] =>
+  sources.map(({ uri, suite, isSnapshot }) => {
+    const options = [`signed-by=${keyring}`, ...(isSnapshot ? ['check-valid-until=no'] : [])]
+    return `deb [${options.join(' ')}] ${uri} ${suite} ${component}`
+  })
 
 /**
  * Returns Debian's own archives for `codename` among `files` (one-line `.list` and deb822 `.sources`).

@@ -13,15 +13,12 @@ import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
 import {
   copyOneFile,
   makeDirectories,
-  namesIn,
-  readText,
   readTextIfExists,
   writeText,
 } from '../../platform/files/file-tree.ts'
 import { withPartialFile } from '../../platform/files/partial-file.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { debianSources } from './apt-sources.ts'
-import type { AptFile, AptSource } from './apt-sources.ts'
+import { machineSources, sourceLines } from './apt-sources.ts'
 import { StepCache } from './cache.ts'
 import type { Progress } from './cache.ts'
 import { downloadFirmware } from './firmware.ts'
@@ -33,7 +30,7 @@ import {
 } from './initramfs.ts'
 import { kernelRelease } from './kernel.ts'
 import { buildLoaders } from './loaders.ts'
-import { installPackages, readPackages, sourceLines } from './packages.ts'
+import { installPackages, readArchiveDate, readPackages } from './packages.ts'
 import type { DebianPackage } from './packages.ts'
 import * as recipe from './recipe.ts'
 import { buildRoot, rootEntries, squashOptions } from './root.ts'
@@ -68,6 +65,8 @@ export interface BuildOptions {
   readonly refresh: boolean
   /** Debian packages with firmware files, such as `firmware-bnx2x`. */
   readonly firmware: readonly string[]
+  /** A kernel's package, as apt names it. The default is `recipe.defaultKernel`. */
+  readonly kernel?: string | undefined
   /** Compresses less. The image is larger, but the build is minutes faster. */
   readonly quick?: boolean
   readonly readAsset: ReadAsset
@@ -95,10 +94,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
   const cache = new StepCache(options.cacheDirectory, options.clock, options.onProgress)
   const packages = await packagesStep(cache, options)
   const firmware = await firmwareStep(cache, options)
-  const shared = {
-    packages: packages.directory,
-    firmware: path.join(firmware.directory, 'tree'),
-  }
+  const shared = { packages: packages.directory, firmware: firmware.directory }
   const sharedInputs = [
     recipe.recipeVersion,
     packages.key,
@@ -132,7 +128,8 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
   )
   const boot = await bootStep(cache, options, { shared, sharedInputs, root })
   const kernel = await kernelRelease(path.join(packages.directory, 'kernel'))
-  const built = await packStep(cache, options, { kernel, root, boot })
+  const date = await readArchiveDate(packages.directory)
+  const built = await packStep(cache, options, { kernel, date, root, boot })
   const installed = await readPackages(packages.directory)
   return { ...built, packages: [...installed, ...(await readPackages(firmware.directory))] }
 }
@@ -183,16 +180,17 @@ interface Step {
  */
 export async function packagesStep(
   cache: StepCache,
-  options: Pick<BuildOptions, 'cacheDirectory' | 'refresh' | 'clock'>,
+  options: Pick<BuildOptions, 'cacheDirectory' | 'refresh' | 'kernel' | 'clock'>,
 ): Promise<Step> {
   await checkMachine()
-  const { codename, sources } = await machineSources()
+  const { codename, sources } = await machineSources(recipe.debianCodename)
+  const { kernel = recipe.defaultKernel, clock } = options
   await makeDirectories(options.cacheDirectory)
   // Debian's servers publish new versions of packages under the same addresses, so the cache does not notice
   // updates. Downloaded packages are kept until a refresh is requested. The time of the last refresh is stored and is
   // part of the cache key, so that later builds use the refreshed packages.
   if (options.refresh) {
-    await writeText(stampFile(options.cacheDirectory), String(options.clock.wallMs()))
+    await writeText(stampFile(options.cacheDirectory), String(clock.wallMs()))
   }
   return await cache.step(
     'packages',
@@ -201,15 +199,12 @@ export async function packagesStep(
       recipe.recipeVersion,
       sourceLines(sources),
       recipe.rootPackages,
-      recipe.kernelMetaPackage,
+      kernel,
       recipe.busyboxPackage,
       recipe.loaderPackages,
       await refreshedAt(options.cacheDirectory),
     ],
-    (directory, onStage) => {
-      const { clock } = options
-      return installPackages(directory, { sources, codename, clock, onStage })
-    },
+    (directory, onStage) => installPackages(directory, { sources, kernel, clock, onStage }),
   )
 }
 
@@ -219,11 +214,12 @@ async function firmwareStep(
   options: Pick<BuildOptions, 'cacheDirectory' | 'firmware'>,
 ): Promise<Step> {
   const names = options.firmware.toSorted()
-  const { sources } = await machineSources()
+  const { sources } = await machineSources(recipe.debianCodename)
+  const packages = [recipe.firmwarePackages, names, sourceLines(sources)]
   return cache.step(
     'firmware',
-    names.length === 0 ? 'no firmware was chosen' : `downloading ${names.join(', ')}`,
-    [recipe.recipeVersion, names, sourceLines(sources), await refreshedAt(options.cacheDirectory)],
+    `downloading ${['microcode', 'firmware', ...names].join(', ')}`,
+    [recipe.recipeVersion, packages, await refreshedAt(options.cacheDirectory)],
     (directory) => downloadFirmware(directory, names, sources),
   )
 }
@@ -231,7 +227,7 @@ async function firmwareStep(
 async function packStep(
   cache: StepCache,
   options: BuildOptions,
-  parts: { kernel: string; root: Step; boot: Step },
+  parts: { kernel: string; date: string; root: Step; boot: Step },
 ): Promise<Omit<BuiltImage, 'packages'>> {
   const files: ImageFile[] = []
   const paths = new Map<string, string>()
@@ -252,7 +248,7 @@ async function packStep(
     version: `${options.productVersion}+${parts.kernel}.${digest}`,
     kernel: parts.kernel,
     architecture: 'amd64',
-    bootArguments: recipe.bootArguments,
+    bootArguments: `${recipe.bootArguments} jangada.image_date=${parts.date}`,
     files,
   }
   const packed = await cache.step('archive', 'packing', manifest, (directory) =>
@@ -294,7 +290,7 @@ export async function writeArchive(
 async function checkMachine(): Promise<void> {
   if (process.platform !== 'linux') {
     throw new JangadaError('JGD_NEEDS_LINUX', 'a system image can only be built on Linux', {
-      hint: 'build it on a Debian 12 machine and import the file',
+      hint: 'build it on a Debian machine and import the file',
     })
   }
   if (process.getuid?.() !== 0) {
@@ -311,27 +307,4 @@ async function checkMachine(): Promise<void> {
       hint: `apt-get install ${missing.join(' ')}`,
     })
   }
-}
-
-/** The Debian release of this machine, and the archives that it uses. Rejects with `JGD_TOOL_MISSING`. */
-export async function machineSources(): Promise<{
-  readonly codename: string
-  readonly sources: readonly AptSource[]
-}> {
-  const release = (await readTextIfExists('/etc/os-release')) ?? ''
-  const codename = /^VERSION_CODENAME="?([a-z]+)"?$/m.exec(release)?.[1]
-  if (!/^ID="?debian"?$/m.test(release) || codename === undefined) {
-    throw new JangadaError('JGD_TOOL_MISSING', 'this machine does not run a Debian release', {
-      hint: 'build the image on a Debian 12 machine and import the file here',
-    })
-  }
-  const files: AptFile[] = []
-  const main = await readTextIfExists('/etc/apt/sources.list')
-  if (main !== undefined) files.push({ name: 'sources.list', text: main })
-  const listsDirectory = '/etc/apt/sources.list.d'
-  for (const name of await namesIn(listsDirectory)) {
-    if (!/\.(list|sources)$/.test(name)) continue
-    files.push({ name, text: await readText(path.join(listsDirectory, name)) })
-  }
-  return { codename, sources: debianSources(files, codename) }
 }

@@ -1,60 +1,63 @@
 /**
- * Downloads the firmware files that some network cards need. Debian ships them separately from its free packages.
- * The initramfs gets the files that its drivers request, and the root image gets the others.
+ * The firmware of network cards and the microcode of processors. Debian ships both separately from its free packages.
+ * The initramfs gets the microcode and the files that its drivers request. The root image gets the other files of the
+ * packages that the operator has named.
  */
+import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import {
   fileExists,
   makeDirectories,
+  namesIn,
   removeTree,
   writeText,
 } from '../../platform/files/file-tree.ts'
-import { downloadPackages } from './apt-download.ts'
-import type { AptSource } from './apt-sources.ts'
+import { openApt } from './apt-download.ts'
+import { type AptSource, sourceLines } from './apt-sources.ts'
 import type { KernelModules } from './kernel.ts'
-import { packagesFile, listPackageFiles, sourceLines, unpack } from './packages.ts'
+import { listPackageFiles, packagesFile } from './packages.ts'
+import { firmwarePackages, microcodeFiles } from './recipe.ts'
 import { runTool } from './run-tool.ts'
 
-const component = 'non-free-firmware'
 const firmwareDirectory = 'usr/lib/firmware'
 
 /**
- * Downloads the Debian packages `names`, and fills `directory/tree` with their firmware files. Rejects with `JGD_USAGE`
- * when Debian has no such package.
+ * Fills three trees in `directory`: `all` with `firmwarePackages` and the packages `names`, `root` with what the root
+ * image gets, and `microcode`. Rejects with `JGD_USAGE` when Debian has no such package.
  */
 export async function downloadFirmware(
   directory: string,
   names: readonly string[],
   sources: readonly AptSource[],
 ): Promise<void> {
-  const tree = path.join(directory, 'tree')
-  await makeDirectories(path.join(tree, firmwareDirectory))
-  const apt = path.join(directory, 'apt')
-  const debs = names.length === 0 ? [] : await downloadFirmwarePackages(apt, names, sources)
-  for (const deb of debs) {
-    const unpacked = path.join(apt, 'unpacked')
-    await unpack(deb, unpacked)
-    await runTool('cp', ['-a', `${unpacked}/lib/firmware/.`, path.join(tree, firmwareDirectory)])
-    await removeTree(unpacked)
-  }
+  const [all, root] = [path.join(directory, 'all'), path.join(directory, 'root')]
+  const work = path.join(directory, 'apt')
+  const apt = await openApt(work, sourceLines(sources, 'non-free-firmware'))
+  await makeDirectories(root)
+  const named = await apt.download(names)
+  for (const deb of named) await runTool('dpkg-deb', ['-x', deb, root])
+  const debs = [...named, ...(await apt.download(firmwarePackages))]
+  for (const deb of debs) await runTool('dpkg-deb', ['-x', deb, all])
+  // The licences ask that their texts accompany the files.
+  const licences = ['usr/share/doc', '-name', 'copyright', '-exec', 'cp', '--parents', '{}', root]
+  await runTool('find', [...licences, ';'], { cwd: all })
+  await joinMicrocode(path.join(all, firmwareDirectory), path.join(directory, 'microcode'))
   await writeText(path.join(directory, packagesFile), await listPackageFiles(debs))
-  await removeTree(apt)
+  await removeTree(work)
 }
 
-async function downloadFirmwarePackages(
-  directory: string,
-  names: readonly string[],
-  sources: readonly AptSource[],
-): Promise<readonly string[]> {
-  try {
-    return await downloadPackages(directory, names, sourceLines(sources, component))
-  } catch (error) {
-    const missing = /^E: Unable to locate package (\S+)$/m.exec(String(error))?.[1]
-    if (!isJangadaError(error, 'JGD_COMMAND_FAILED') || missing === undefined) throw error
-    throw new JangadaError('JGD_USAGE', `Debian has no firmware package "${missing}"`, {
-      hint: `https://packages.debian.org lists the packages of the section ${component}`,
-    })
+/** The kernel reads one file for each vendor (Documentation/arch/x86/microcode.rst). */
+async function joinMicrocode(firmware: string, tree: string): Promise<void> {
+  const target = path.join(tree, 'kernel/x86/microcode')
+  await makeDirectories(target)
+  for (const [name, folder] of Object.entries(microcodeFiles)) {
+    const updates: Buffer[] = []
+    for (const file of await namesIn(path.join(firmware, folder))) {
+      const bytes = await readFile(path.join(firmware, folder, file))
+      // An update for several processors is there under the name of each.
+      if (!updates.some((other) => other.equals(bytes))) updates.push(bytes)
+    }
+    await writeFile(path.join(target, name), updates)
   }
 }
 

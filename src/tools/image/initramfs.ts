@@ -103,10 +103,14 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
     drivers,
     unusedIndexes.map((name) => path.join(indexes, name)),
   )
-  await copyFromRoot(sources.firmware, drivers, await bootFirmware(sources.firmware, kernel, files))
+  const firmware = path.join(sources.firmware, 'all')
+  await copyFromRoot(firmware, drivers, await bootFirmware(firmware, kernel, files))
   await packSquashfs(drivers, path.join(tree, 'drivers.squashfs'), compression.drivers)
   await removeTree(drivers)
-  await pack(tree, path.join(directory, 'initrd.img'), compression.level)
+  const image = path.join(directory, 'initrd.img')
+  // The kernel reads the microcode before it can decompress anything.
+  await append(path.join(sources.firmware, 'microcode'), image, 'cat')
+  await append(tree, image, `zstd -q -${compression.level} -T0`)
   await removeTree(tree)
 }
 
@@ -134,10 +138,10 @@ async function librariesOf(root: string, program: string): Promise<readonly stri
 export const parseLdd = (text: string): readonly string[] =>
   [...text.matchAll(/\s\/(\S+) \(0x/g)].map(([, file = '']) => file)
 
-/** Packs a tree into a cpio archive, sorted and without timestamps, so that the build is reproducible. */
-async function pack(tree: string, image: string, level: number): Promise<void> {
+/** Appends a tree as a cpio archive, sorted and without timestamps, so that the build is reproducible. */
+async function append(tree: string, image: string, filter: string): Promise<void> {
   const script = `set -e -o pipefail
 find . -exec touch -h -d @0 {} +
-find . | LC_ALL=C sort | cpio -o -H newc --quiet --reproducible -R 0:0 | zstd -q -${level} -T0 -o "$1"`
+find . | LC_ALL=C sort | cpio -o -H newc --quiet --reproducible -R 0:0 | ${filter} >>"$1"`
   await runTool('bash', ['-c', script, 'pack', image], { cwd: tree })
 }

@@ -3,10 +3,9 @@
  * the kernel, busybox and the boot loaders are only unpacked, into sibling directories.
  */
 import path from 'node:path'
-import { assert } from '../../base/assert.ts'
+import { JangadaError } from '../../base/errors.ts'
 import {
   fileExists,
-  makeDirectories,
   namesIn,
   readText,
   removeTree,
@@ -14,13 +13,18 @@ import {
   writeTree,
 } from '../../platform/files/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { AptSource } from './apt-sources.ts'
+import { type Apt, openApt } from './apt-download.ts'
+import { type AptSource, sourceLines } from './apt-sources.ts'
 import { indexModules, unpackedKernel } from './kernel.ts'
 import { installDebian } from './mmdebstrap.ts'
-import { busyboxPackage, kernelMetaPackage, loaderPackages, rootPackages } from './recipe.ts'
+import {
+  busyboxPackage,
+  debianCodename,
+  defaultKernel,
+  loaderPackages,
+  rootPackages,
+} from './recipe.ts'
 import { runTool } from './run-tool.ts'
-
-const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg'
 
 /**
  * Seconds since 1970. Debian's scripts write this date instead of today's into /etc/shadow, as the date of
@@ -31,17 +35,6 @@ const accountDate = String(24 * 3600)
 
 /** Paths that are never unpacked. Unpacking documentation takes a quarter of the installation time. */
 const excludedPaths = ['/usr/share/doc/*', '/usr/share/man/*', '/usr/share/locale/*']
-
-/**
- * Downloads the kernel, busybox and boot loader packages into `$JANGADA_DEBS`. This mmdebstrap hook runs
- * outside the new root file system, but uses its apt configuration, so that the kernel and the installed packages come
- * from the same state of the Debian archive.
- */
-const downloadHook = `set -e
-export APT_CONFIG="$MMDEBSTRAP_APT_CONFIG"
-cd "$JANGADA_DEBS"
-kernel=$(apt-cache depends ${kernelMetaPackage} | sed -n 's/.*Depends: //p' | head -n 1)
-apt-get download "$kernel" ${busyboxPackage} ${loaderPackages.join(' ')}`
 
 /** A Debian package, and the source package from which Debian built it. */
 export interface DebianPackage {
@@ -55,6 +48,7 @@ export interface DebianPackage {
 /** The fields of `DebianPackage` in this order, for dpkg-query and dpkg-deb. */
 const packageFormat = '${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\\n'
 export const packagesFile = 'packages.txt'
+const dateFile = 'date.txt'
 
 /** The packages that `installPackages` installed or unpacked in `directory`, sorted by name. */
 export async function readPackages(directory: string): Promise<readonly DebianPackage[]> {
@@ -70,27 +64,31 @@ export async function readPackages(directory: string): Promise<readonly DebianPa
     })
 }
 
+/** The day of the archives from which `installPackages` has filled `directory`, such as `2026-12-31`. */
+export const readArchiveDate = (directory: string): Promise<string> =>
+  readText(path.join(directory, dateFile))
+
+export interface PackageOptions {
+  readonly sources: readonly AptSource[]
+  /** As apt names it, such as `linux-image-amd64/trixie-backports`. */
+  readonly kernel: string
+  readonly clock: Clock
+  readonly onStage: (what: string) => void
+}
+
 /**
- * Fills `directory` with `root/` (Debian with systemd and Docker), `kernel/` (the files of the kernel
- * package), `busybox/`, `loaders/`, and the list for `readPackages`. It uses mmdebstrap, because debootstrap
+ * Fills `directory` with `root/` (Debian with systemd and Docker), `kernel/` (the files of the kernel's
+ * packages), `busybox/`, `loaders/`, and the list for `readPackages`. It uses mmdebstrap, because debootstrap
  * accepts only one archive, and the packages of the security archive would be missing.
  */
-export async function installPackages(
-  directory: string,
-  options: {
-    readonly sources: readonly AptSource[]
-    readonly codename: string
-    readonly clock: Clock
-    readonly onStage: (what: string) => void
-  },
-): Promise<void> {
-  const { sources, codename, clock, onStage } = options
-  const debs = path.join(directory, 'debs')
-  await makeDirectories(debs)
+export async function installPackages(directory: string, options: PackageOptions): Promise<void> {
+  const { sources, clock, onStage } = options
+  // The downloads come first, because the name of the kernel may be wrong.
+  const unpacked = await unpackPackages(directory, options)
   const list = path.join(directory, 'sources.list')
   await writeText(list, sourceLines(sources).join('\n') + '\n')
   await installDebian({
-    codename,
+    codename: debianCodename,
     root: path.join(directory, 'root'),
     sourcesList: list,
     args: [
@@ -99,38 +97,54 @@ export async function installPackages(
       // An interrupted build starts again from scratch, so dpkg does not need to fsync.
       '--dpkgopt=force-unsafe-io',
       `--include=${rootPackages.join(',')}`,
-      `--customize-hook=${downloadHook}`,
     ],
-    env: { JANGADA_DEBS: debs, SOURCE_DATE_EPOCH: accountDate },
+    env: { SOURCE_DATE_EPOCH: accountDate },
     clock,
     onStage,
   })
-  const downloaded = await namesIn(debs)
-  const findPackage = (start: string): string => {
-    const found = downloaded.filter((name) => name.startsWith(start) && name.endsWith('.deb'))
-    assert(found.length === 1, `exactly one package ${start} was downloaded`)
-    return path.join(debs, found[0] as string)
-  }
-  const kernel = findPackage('linux-image-')
-  const busybox = findPackage(`${busyboxPackage}_`)
-  await unpack(kernel, path.join(directory, 'kernel'))
-  const { tree, release } = await unpackedKernel(directory)
-  await indexModules(tree, release)
-  await unpack(busybox, path.join(directory, 'busybox'))
-  const loaders = loaderPackages.map((name) => findPackage(`${name}_`))
-  for (const loader of loaders) await unpack(loader, path.join(directory, 'loaders'))
-  await writeText(
-    path.join(directory, packagesFile),
-    await listPackages(directory, [kernel, busybox, ...loaders]),
-  )
-  await removeTree(debs)
-}
-
-async function listPackages(directory: string, debs: readonly string[]): Promise<string> {
   const database = path.join(directory, 'root/var/lib/dpkg')
   const query = [`--admindir=${database}`, '--show', `--showformat=${packageFormat}`]
   const installed = await runTool('dpkg-query', query)
-  return installed + (await listPackageFiles(debs))
+  await writeText(path.join(directory, packagesFile), installed + unpacked)
+}
+
+/** Resolves with the lines for `readPackages`. */
+async function unpackPackages(directory: string, options: PackageOptions): Promise<string> {
+  const { sources, kernel } = options
+  // apt takes a package from the backports only if it is asked to.
+  const backports = sources
+    .filter(({ suite }) => suite === debianCodename && kernel !== defaultKernel)
+    .map((source) => ({ ...source, suite: `${debianCodename}-backports` }))
+  const work = path.join(directory, 'apt')
+  const apt = await openApt(work, sourceLines([...sources, ...backports]))
+  const parts = {
+    kernel: await downloadKernel(apt, [kernel]),
+    busybox: await apt.download([busyboxPackage]),
+    loaders: await apt.download(loaderPackages),
+  }
+  for (const [part, debs] of Object.entries(parts))
+    for (const deb of debs) await unpack(deb, path.join(directory, part))
+  if (!(await fileExists(path.join(directory, 'kernel/lib/modules'))))
+    throw new JangadaError('JGD_USAGE', `the package ${kernel} contains no kernel`, {
+      hint: `name a package such as ${defaultKernel}/${debianCodename}-backports`,
+    })
+  const { tree, release } = await unpackedKernel(directory)
+  await indexModules(tree, release)
+  await writeText(path.join(directory, dateFile), await apt.archiveDate())
+  const lines = await listPackageFiles(Object.values(parts).flat())
+  await removeTree(work)
+  return lines
+}
+
+/** A kernel's package may be empty, and only depend on those with the kernel and with its modules. */
+async function downloadKernel(apt: Apt, names: readonly string[]): Promise<readonly string[]> {
+  const debs = [...(await apt.download(names))]
+  for (const deb of debs) {
+    const depends = await runTool('dpkg-deb', ['--field', deb, 'Depends'])
+    const parts = depends.matchAll(/(linux-(?:image|binary|modules)-\d\S*) \(= ([^)]+)\)/g)
+    debs.push(...(await apt.download([...parts].map(([, name, version]) => `${name}=${version}`))))
+  }
+  return debs
 }
 
 /** One line for each package file, for `readPackages`. */
@@ -143,23 +157,14 @@ export async function listPackageFiles(debs: readonly string[]): Promise<string>
   return lines.join('')
 }
 
-export const sourceLines = (
-  sources: readonly AptSource[],
-  component: 'main' | 'non-free-firmware' = 'main',
-): readonly string[] =>
-  sources.map(({ uri, suite, isSnapshot }) => {
-    const options = [`signed-by=${keyring}`, ...(isSnapshot ? ['check-valid-until=no'] : [])]
-    return `deb [${options.join(' ')}] ${uri} ${suite} ${component}`
-  })
-
 /**
- * Unpacks a package. Since Debian 13, packages contain `usr/bin` and `usr/lib` instead of `bin` and `lib`.
- * This function adds symbolic links, so that the build finds the files under the old paths too.
+ * Unpacks a package. Packages contain `usr/bin` and `usr/lib`. This function adds the links `bin` and `lib`, because
+ * kmod looks for modules there.
  */
 export async function unpack(deb: string, into: string): Promise<void> {
   await runTool('dpkg-deb', ['-x', deb, into])
   for (const name of ['bin', 'lib']) {
-    if (await fileExists(path.join(into, name))) continue
+    if ((await namesIn(into)).includes(name)) continue
     await writeTree(into, [{ kind: 'link', path: name, target: `usr/${name}` }])
   }
 }

@@ -4,9 +4,12 @@
  * Increase this when a change in the build code alters the result of the same recipe, so that cached results are not
  * reused.
  */
-export const recipeVersion = 5
+export const recipeVersion = 6
 
 export const imageName = 'jangada'
+
+/** Debian 13, whichever release the building machine has. */
+export const debianCodename = 'trixie'
 
 /** Packages in addition to Debian's essential packages. Recommended packages are not installed. */
 export const rootPackages = [
@@ -24,6 +27,8 @@ export const rootPackages = [
   'ca-certificates',
   'kmod',
   'docker.io',
+  // Host units call the `docker` command.
+  'docker-cli',
   // The `jangada` binary contains Node, which needs the C++ library.
   'libstdc++6',
   // The initramfs uses `zstd` to unpack the `jangada` binary.
@@ -46,8 +51,23 @@ export const rootPackages = [
  * The kernel for physical machines. Debian's cloud kernel lacks the drivers for their hardware. The package is unpacked
  * but not installed, because its scripts would build another initramfs.
  */
-export const kernelMetaPackage = 'linux-image-amd64'
+export const defaultKernel = 'linux-image-amd64'
 export const busyboxPackage = 'busybox-static'
+
+/** The microcode, and the firmware of wired network cards. The image gets only the files that its drivers request. */
+export const firmwarePackages = [
+  'amd64-microcode',
+  'intel-microcode',
+  'firmware-bnx2',
+  'firmware-bnx2x',
+  'firmware-intel-misc',
+  'firmware-misc-nonfree',
+  'firmware-qlogic',
+  'firmware-realtek',
+]
+
+/** The file that the kernel reads, and the folder with its parts. */
+export const microcodeFiles = { 'AuthenticAMD.bin': 'amd-ucode', 'GenuineIntel.bin': 'intel-ucode' }
 
 /**
  * The boot loaders for a machine's own disk: shim and GRUB for UEFI, signed by Microsoft and Debian, and GRUB for
@@ -62,12 +82,11 @@ export const loaderPackages = [
 
 /**
  * Kernel arguments that the image needs on every machine. UEFI machines find the initramfs by the name that the boot
- * script assigns to it. AppArmor is off because Docker refuses to start containers when the kernel has
- * AppArmor and the image lacks its parser. Without AppArmor, the kernel would use SELinux, which has no effect
- * without a policy, so SELinux is off too. After a panic the machine restarts.
+ * script assigns to it. `security=none` switches off AppArmor, because Docker refuses to start containers when the
+ * image lacks its parser, and SELinux, which has no policy. Lockdown and Yama stay on. After a panic the machine restarts.
  */
 export const bootArguments =
-  'initrd=initrd.img apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
+  'initrd=initrd.img security=none panic=10 quiet systemd.show_status=error'
 
 /** Files that nothing reads on a machine that runs from memory. */
 export const removedFromRoot = [
@@ -80,26 +99,16 @@ export const removedFromRoot = [
   'usr/share/zsh',
   'usr/share/fish',
   'usr/share/i18n',
-  'usr/share/perl',
   'usr/share/perl5/Debian',
   'usr/lib/x86_64-linux-gnu/gconv',
-  'usr/lib/x86_64-linux-gnu/perl',
-  'usr/lib/x86_64-linux-gnu/libperl.so.5.36',
-  'usr/lib/x86_64-linux-gnu/libperl.so.5.36.0',
-  'usr/bin/perl5.36-x86_64-linux-gnu',
   'usr/bin/perl',
-  'usr/bin/perl5.36.0',
+  'usr/bin/perl5.40.1',
   'usr/lib/x86_64-linux-gnu/perl-base',
   // udev's hardware database, with human-readable device names. Drivers are found without it.
   'usr/lib/udev/hwdb.d',
   'usr/lib/udev/hwdb.bin',
-  // Docker's test programs, and the container runtime shims that Docker does not use.
-  'usr/bin/dnet',
-  'usr/sbin/dnet',
-  'usr/bin/ovrouter',
-  'usr/sbin/ovrouter',
+  // containerd's client, and the container runtime shims that Docker does not use.
   'usr/bin/ctr',
-  'usr/bin/containerd-stress',
   'usr/bin/containerd-shim',
   'usr/bin/containerd-shim-runc-v1',
   // Package sources, caches and logs of the build.
@@ -108,8 +117,6 @@ export const removedFromRoot = [
   'var/cache/debconf',
   'var/lib/apt',
   'var/log/apt',
-  'var/log/dpkg.log',
-  'var/log/bootstrap.log',
   // The host name and name servers of the machine that built the image.
   'etc/hostname',
   'etc/resolv.conf',
@@ -124,9 +131,6 @@ export const removedFromRoot = [
   'etc/systemd/system/multi-user.target.wants/ssh.service',
   // Files that come with cloud-init, but are needed only on other systems.
   'etc/cloud/cloud.cfg.d',
-  'usr/sbin/dhclient',
-  'usr/share/zoneinfo/posix',
-  'usr/share/zoneinfo/right',
   // A link to an empty list of modules, for which systemd would run a service.
   'etc/modules-load.d/modules.conf',
   // Login prompts and Debian's timers.
@@ -139,15 +143,14 @@ export const removedModules = [
   'sound',
   'drivers/accessibility',
   'drivers/atm',
-  'drivers/block/floppy.ko',
+  'drivers/block/floppy.ko.xz',
   'drivers/bluetooth',
   'drivers/comedi',
   'drivers/firewire',
   'drivers/gpu',
-  'drivers/greybus',
   'drivers/iio',
   'drivers/input/joystick',
-  'drivers/input/misc/pcspkr.ko',
+  'drivers/input/misc/pcspkr.ko.xz',
   'drivers/input/mouse',
   'drivers/input/tablet',
   'drivers/input/touchscreen',
@@ -181,7 +184,6 @@ export const removedModules = [
   'fs/ocfs2',
   'fs/reiserfs',
   'fs/ubifs',
-  'lib/test_bpf.ko',
   'net/appletalk',
   'net/atm',
   'net/ax25',
@@ -279,6 +281,7 @@ export const initramfsPrograms = [
   'ipcalc',
   'ls',
   'mkdir',
+  'mkfifo',
   'mount',
   'mv',
   'reboot',
@@ -318,15 +321,12 @@ export const initramfsProgramsFromRoot = [
  * need them, and they would add seconds to each boot.
  */
 export const maskedUnits = [
-  'cryptsetup.target',
   'dev-hugepages.mount',
   'e2scrub_reap.service',
   'getty.target',
-  'integritysetup.target',
   'modprobe@drm.service',
   'ldconfig.service',
   'proc-sys-fs-binfmt_misc.automount',
-  'remote-cryptsetup.target',
   'remote-fs.target',
   'sys-fs-fuse-connections.mount',
   'sys-kernel-config.mount',
@@ -336,43 +336,44 @@ export const maskedUnits = [
   'systemd-ask-password-wall.path',
   'systemd-binfmt.service',
   'systemd-firstboot.service',
+  'systemd-hibernate-clear.service',
   'systemd-hwdb-update.service',
   'systemd-journal-catalog-update.service',
   'systemd-journal-flush.service',
   'systemd-machine-id-commit.service',
   'systemd-network-generator.service',
   'systemd-networkd-wait-online.service',
+  'systemd-pcrmachine.service',
   'systemd-pcrphase-initrd.service',
   'systemd-pcrphase-sysinit.service',
   'systemd-pcrphase.service',
   'systemd-pstore.service',
   'systemd-random-seed.service',
   'systemd-remount-fs.service',
-  'systemd-repart.service',
   'systemd-rfkill.service',
   'systemd-rfkill.socket',
   'systemd-sysusers.service',
+  'systemd-tpm2-setup-early.service',
+  'systemd-tpm2-setup.service',
   'systemd-update-done.service',
-  'systemd-update-utmp-runlevel.service',
-  'systemd-update-utmp.service',
   'systemd-user-sessions.service',
   'systemd-tmpfiles-clean.timer',
-  'veritysetup.target',
+  'tmp.mount',
 ]
 
 export const maskedGenerators = [
   // The Jangada node starts cloud-init, so systemd must not.
   'cloud-init-generator',
-  'systemd-cryptsetup-generator',
   'systemd-getty-generator',
   'systemd-gpt-auto-generator',
   'systemd-hibernate-resume-generator',
-  'systemd-integritysetup-generator',
   'systemd-rc-local-generator',
   'systemd-run-generator',
+  // It would let root log in by SSH over local sockets, without a cloud-config.
+  'systemd-ssh-generator',
   'systemd-system-update-generator',
   'systemd-sysv-generator',
-  'systemd-veritysetup-generator',
+  'systemd-tpm2-generator',
 ]
 
 /**
@@ -398,6 +399,7 @@ export const maskedDeviceRules = [
 /** Units that start at boot, in addition to those that the packages enable. */
 export const enabledUnits = [
   { unit: 'jangada.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
+  { unit: 'jangada-console.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.path', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   {

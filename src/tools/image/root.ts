@@ -48,6 +48,17 @@ export const squashOptions = {
 /** Reads a file that is shipped with the product, as text. */
 export type ReadAsset = (name: string) => string
 
+const ownUnits = [
+  'jangada-boot-disk.service',
+  'jangada-cloud-config.service',
+  'jangada-console.service',
+  'jangada-disk.path',
+  'jangada-disk.service',
+  'jangada-late-disk.service',
+  'jangada-name-servers.service',
+]
+const ownScripts = ['apply-cloud-config', 'settle-boot-disk', 'show-log', 'update-name-servers']
+
 /** The files of the root file system, other than packages and modules. */
 export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
   const file = (target: string, asset: string): TreeEntry => ({
@@ -68,22 +79,17 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     },
     file(`${units}/jangada.service.d/image.conf`, 'systemd/image/jangada-image.conf'),
     file(`${units}/jangada-shutdown.service`, 'systemd/jangada-shutdown.service'),
-    file(`${units}/jangada-disk.service`, 'systemd/image/jangada-disk.service'),
-    file(`${units}/jangada-disk.path`, 'systemd/image/jangada-disk.path'),
-    file(`${units}/jangada-late-disk.service`, 'systemd/image/jangada-late-disk.service'),
+    ...ownUnits.map((name) => file(`${units}/${name}`, `systemd/image/${name}`)),
+    ...ownScripts.map((name) => file(`usr/lib/jangada/${name}`, `systemd/image/${name}`)),
     file(`${units}/docker.service.d/image.conf`, 'systemd/image/docker-image.conf'),
+    file(`${units}/containerd.service.d/image.conf`, 'systemd/image/containerd-image.conf'),
     file('etc/systemd/network/50-ethernet.network', 'systemd/image/ethernet.network'),
     file('etc/systemd/network/50-ethernet.link', 'systemd/image/ethernet.link'),
+    file('etc/systemd/networkd.conf.d/image.conf', 'systemd/image/networkd.conf'),
     file('etc/systemd/journald.conf.d/image.conf', 'systemd/image/journald.conf'),
     file('etc/sysctl.d/50-jangada.conf', 'systemd/image/sysctl.conf'),
     file('etc/containerd/config.toml', 'systemd/image/containerd.toml'),
     file('etc/docker/daemon.json', 'systemd/image/daemon.json'),
-    file(`${units}/jangada-boot-disk.service`, 'systemd/image/jangada-boot-disk.service'),
-    file('usr/lib/jangada/settle-boot-disk', 'systemd/image/settle-boot-disk'),
-    file(`${units}/jangada-cloud-config.service`, 'systemd/image/jangada-cloud-config.service'),
-    file('usr/lib/jangada/apply-cloud-config', 'systemd/image/apply-cloud-config'),
-    file(`${units}/jangada-name-servers.service`, 'systemd/image/jangada-name-servers.service'),
-    file('usr/lib/jangada/update-name-servers', 'systemd/image/update-name-servers'),
     file('etc/cloud/cloud.cfg', 'systemd/image/cloud.cfg'),
     file('etc/ssh/sshd_config.d/jangada.conf', 'systemd/image/sshd.conf'),
     // If this file is empty, systemd creates a machine id at each boot. If it were missing, systemd would also run its
@@ -91,8 +97,6 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     { kind: 'file', path: 'etc/machine-id', content: '', mode: 0o444 },
     { kind: 'file', path: 'etc/fstab', content: '', mode: 0o644 },
     { kind: 'file', path: 'etc/hosts', content: hosts, mode: 0o644 },
-    // Without this file, systemd looks for an SELinux policy and prints a warning on the console.
-    { kind: 'file', path: 'etc/selinux/config', content: 'SELINUX=disabled\n', mode: 0o644 },
     ...maskedUnits.map((unit) => link(`${units}/${unit}`, '/dev/null')),
     ...maskedGenerators.map((name) => link(`etc/systemd/system-generators/${name}`, '/dev/null')),
     ...maskedDeviceRules.map((name) => link(`etc/udev/rules.d/${name}.rules`, '/dev/null')),
@@ -125,7 +129,8 @@ export interface RootSources {
 
 /** Writes `root.squashfs` into `directory`. The image omits the drivers that the initramfs provides. */
 export async function buildRoot(directory: string, sources: RootSources): Promise<void> {
-  const { packages, firmware, loaders, entries, compressionOptions } = sources
+  const { packages, loaders, entries, compressionOptions } = sources
+  const firmware = path.join(sources.firmware, 'root')
   const root = path.join(directory, 'root')
   await runTool('cp', ['-a', path.join(packages, 'root'), root])
   await removePaths(root, removedFromRoot)

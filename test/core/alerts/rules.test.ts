@@ -13,6 +13,7 @@ import {
   diskFillingUp,
   machineLost,
   subnetSettingsIgnored,
+  systemImageOld,
 } from '../../../src/core/alerts/machine-rules.ts'
 import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
@@ -35,6 +36,7 @@ const healthy: ClusterFacts = {
   addresses: [],
   backupTargets: [],
   isStoreFull: false,
+  systemImageMaxAgeDays: 90,
   jobs: [],
   schedules: [],
   unplacedUnits: [],
@@ -265,4 +267,16 @@ t.test('the documentation has each rule with its severity and its hold time', as
       .map(({ name, severity, forMs }) => `${name} ${severity} ${forMs / 1000}`)
       .toSorted(),
   )
+})
+
+t.test('each old system image is one problem, while a ready machine runs it', async (t) => {
+  const running = (days: number, status = 'ready') =>
+    ({
+      status,
+      imageDate: new Date(wallMs - days * dayMs).toISOString().slice(0, 10),
+    }) as MachineRecord
+  const machines = [running(90), running(91), running(91), running(200, 'lost')]
+  const found = [...systemImageOld.problems({ ...healthy, machines })]
+  t.match(found, [{ subject: machines[1]?.imageDate }])
+  t.equal(found.length, 1)
 })

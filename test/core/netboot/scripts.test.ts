@@ -43,6 +43,7 @@ const commonArguments = [
   'panic=10',
   `jangada.image=${'a1'.repeat(16)}`,
   'intel_iommu=on',
+  'console=tty0',
   'console=ttyS0',
   'BOOTIF=01-52-54-00-12-34-56',
   `jangada.root=${base}/${digestOf('3')}/root.squashfs?nonce=N1.x`,

@@ -59,14 +59,22 @@ const bootCases: readonly BootCase[] = [
     nic: 'virtio-net-pci',
     binarySha256: sha256OfText(testAgent),
     lastLine: /test agent: done/,
-    expected: [/test agent: started with: up --state-dir/, /overlay2 true/, /container output 42/],
+    expected: [
+      /test agent: started with: daemon --state-dir/,
+      /overlay2 true/,
+      /container output 42/,
+    ],
   },
   {
     name: 'a machine with an Intel network card runs a container',
     nic: 'e1000e',
     binarySha256: sha256OfText(testAgent),
     lastLine: /test agent: done/,
-    expected: [/test agent: started with: up --state-dir/, /overlay2 true/, /container output 42/],
+    expected: [
+      /test agent: started with: daemon --state-dir/,
+      /overlay2 true/,
+      /container output 42/,
+    ],
   },
   {
     name: 'a jangada binary with the wrong digest does not run',

@@ -15,6 +15,7 @@ import { runScript } from '../../../rack/demo/scripts.ts'
 import { statusOf } from '../../../rack/demo/view.ts'
 import { runOrThrow } from '../../../rack/processes/processes.ts'
 import { until } from '../../../rack/until.ts'
+import { newerSystemdKeys } from '../../../src/core/units/sections/systemd-keys.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(2_400_000)
@@ -83,6 +84,17 @@ await t.test(
   },
 )
 
+await t.test("the image's systemd knows the keys that Jangada takes for its own", async (t) => {
+  const dump = await rack.sh(host, onMachine('/usr/lib/systemd/systemd --dump-configuration-items'))
+  const keys = Object.values(newerSystemdKeys).flat()
+  t.same(
+    keys.filter((each) => !dump.includes(`\n${each}=`)),
+    [],
+  )
+  const failed = await rack.sh(host, onMachine('systemctl --failed --no-legend'), wait)
+  t.equal(failed, '', 'no unit of the image has failed')
+})
+
 await t.test("Docker's data stays on the disk", async (t) => {
   const fileSystemAfter = async (command: string): Promise<string> => {
     const argv = onMachine(`${command} && df --output=source /var/lib/docker | tail -n 1`)
@@ -143,6 +155,20 @@ await t.test('the status shows that a container was killed at its memory limit',
   await startOnMachine('greedy', `/usr/bin/docker run -m 32m ${image} ${command}`)
   const status = await waitForOutput(['jangada', 'status', 'greedy'], /failed/)
   t.match(status, 'killed at its memory limit of 32 MiB')
+})
+
+await t.test('a privileged hook has capabilities that its container lacks', async (t) => {
+  const mount = 'mkdir /m && mount -t tmpfs tmpfs /m'
+  const lines = [
+    `/usr/bin/docker run --init --name hooked ${image} sleep 400000`,
+    `ExecStartPost=/usr/bin/docker exec --privileged hooked sh -c "${mount}"`,
+  ]
+  await startOnMachine('hooked', lines.join('\n'))
+  await waitForOutput(['jangada', 'status', 'hooked'], /active \(running\)/)
+  const script =
+    'grep -c "^tmpfs /m " /proc/mounts; mount -t tmpfs tmpfs /m 2>/dev/null || ulimit -Hn'
+  const command = onMachine(`docker exec $(docker ps -qf name=hooked) sh -c '${script}'`)
+  t.equal(await rack.sh(host, command, wait), '1\n1048576\n', 'and its open files are limited')
 })
 
 await t.test('the fencer kills fenced units while the node and the engine hang', async (t) => {

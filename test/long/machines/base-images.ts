@@ -6,10 +6,9 @@ import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
-import { machineSources } from '../../../src/tools/image/build.ts'
+import { machineSources, sourceLines } from '../../../src/tools/image/apt-sources.ts'
 import { StepCache } from '../../../src/tools/image/cache.ts'
 import { installDebian } from '../../../src/tools/image/mmdebstrap.ts'
-import { sourceLines } from '../../../src/tools/image/packages.ts'
 import { examplesDirectory } from '../../../rack/demo/expected-state.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../../.cache/debian')

@@ -14,9 +14,8 @@ import { programs } from '../../../src/core/conditions/checks/inspection.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { version } from '../../../src/platform/version.ts'
-import { machineSources } from '../../../src/tools/image/build.ts'
+import { machineSources, sourceLines } from '../../../src/tools/image/apt-sources.ts'
 import { installDebian } from '../../../src/tools/image/mmdebstrap.ts'
-import { sourceLines } from '../../../src/tools/image/packages.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 import { buildClient, buildDeb, uninstall } from '../../support/release-packages.ts'
@@ -35,11 +34,7 @@ const [deb, client] = await Promise.all([buildDeb(directory), buildClient(direct
 /** Installs a minimal Debian, with the packages in `/srv`. Resolves with a function that runs a script in it. */
 async function freshDebian(t: Test, codename: string) {
   const root = path.join(directory, codename)
-  const own = await machineSources()
-  const sources = own.sources.map((source) => ({
-    ...source,
-    suite: source.suite.replace(own.codename, codename),
-  }))
+  const { sources } = await machineSources(codename)
   const sourcesList = `${root}.list`
   writeFileSync(sourcesList, `${sourceLines(sources).join('\n')}\n`)
   const args = ['--variant=apt', '--dpkgopt=force-unsafe-io', '--skip=cleanup/apt/lists']

@@ -15,10 +15,9 @@ import { pathToFileURL } from 'node:url'
 import t from 'tap'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
-import { filesBelow, readText } from '../../../src/platform/files/file-tree.ts'
-import { debianSources } from '../../../src/tools/image/apt-sources.ts'
+import { readText } from '../../../src/platform/files/file-tree.ts'
+import { machineSources, sourceLines } from '../../../src/tools/image/apt-sources.ts'
 import { installDebian } from '../../../src/tools/image/mmdebstrap.ts'
-import { sourceLines } from '../../../src/tools/image/packages.ts'
 
 const repository = path.join(import.meta.dirname, '../../..')
 const buildMsMax = 90 * 60_000
@@ -125,12 +124,7 @@ const debianRelease = Number(/^VERSION_ID="?(\d+)/m.exec(system)?.[1])
 
 /** The Debian archives that this machine uses, in the format of sources.list(5). */
 async function sourcesList(): Promise<string> {
-  const names = [
-    ...(await filesBelow('/etc/apt', '.list')),
-    ...(await filesBelow('/etc/apt', '.sources')),
-  ]
-  const files = names.map(async (name) => ({ name, text: await readText(`/etc/apt/${name}`) }))
-  return `${sourceLines(debianSources(await Promise.all(files), codename)).join('\n')}\n`
+  return `${sourceLines((await machineSources()).sources).join('\n')}\n`
 }
 
 /** The Debian packages that a build needs. */

@@ -120,6 +120,10 @@ async function causeProblems(
   sick: SimulatedMachine,
   lost: SimulatedMachine,
 ): Promise<void> {
+  sick.imageDate = '2001-02-03'
+  sick.crash()
+  sick.startIfStopped()
+  await cluster.runFor(5000)
   await startUnit(cluster, 'good.service', unitFile('OverlayNetwork=shop'))
   await startUnit(cluster, 'bad.service', unitFile('', { command: 'sh -c "sleep 1;exit 3"' }))
   await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
@@ -163,6 +167,8 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
   await backUp(cluster)
+  const settings = { 'system-image-max-age-days': '36500' }
+  await request(cluster, 'PATCH', '/v1/settings', { settings })
   await request(cluster, 'DELETE', '/v1/addresses/10.9.0.50')
   sick.engine.imageStore.otherInodes = 0
   sick.engine.imageStore.isReadOnly = false
@@ -202,6 +208,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
     'JangadaQuorumAtRisk: the cluster cannot lose another voter',
     'JangadaScheduleStalled: the schedule hung starts no jobs',
     `JangadaSubnetSettingsIgnored: ${sick.name} ignores the DHCP settings of 10.0.0.0/24`,
+    'JangadaSystemImageOld: the system image of 2001-02-03 is older than 90 days',
     'JangadaUnitFailing: bad.service is failing',
     'JangadaUnitNotPlaced: homeless.service is not placed',
   ]

@@ -241,7 +241,7 @@ t.test(
     })
     const script = await text(await ask({}))
     t.match(script, ` boot=live fetch=http://10.77.0.10:7380/boot/${digestOf('3')}/root.squashfs `)
-    t.match(script, ' console=ttyS0 BOOTIF=01-52-54-00-12-34-56 ')
+    t.match(script, ' console=tty0 console=ttyS0 BOOTIF=01-52-54-00-12-34-56 ')
     t.notMatch(script, /jangada\.|nonce=/)
     t.same(stages(), ['has its boot script'])
     const path = `/boot/${digestOf('3')}/root.squashfs`

@@ -146,8 +146,7 @@ export const problemRules: readonly ProblemRule[] = [
     symptom: 'has loaded the kernel, but requests no address',
     cause:
       'the image has no driver for the network card, the switch port does not forward yet, or the machine has changed to a VLAN that the boot node does not serve',
-    remedy:
-      'read the serial console; enable port fast on the switch; make the VLAN a boot link too',
+    remedy: 'read the console; enable port fast on the switch; make the VLAN a boot link too',
     matches: (stage) => isFile(stage, kernelFiles),
     afterSeconds: 60,
   },
@@ -168,14 +167,14 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'cannot start the system: damaged or missing files',
     cause: 'the network has damaged the files, or the boot node has stopped',
-    remedy: 'nothing: the machine restarts and tries again. If it repeats, read the serial console',
+    remedy: 'nothing: the machine restarts and tries again. If it repeats, read the console',
     matches: (stage) => hasFailed(stage, 'system'),
     afterSeconds: 0,
   },
   {
     symptom: 'starts the system, but does not ask to join',
     cause: 'the machine does not reach port 7381/tcp of the nodes, or its system has failed',
-    remedy: 'open this port for the boot link; read the serial console',
+    remedy: 'open this port for the boot link; read the console',
     matches: (stage) =>
       stage.kind === 'system' || stage.kind === 'file' || isAddress(stage, 'done', 'system'),
     afterSeconds: 120,

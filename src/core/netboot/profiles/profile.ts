@@ -15,7 +15,7 @@ export interface Profile {
   readonly image: string | undefined
   /** Kernel arguments in addition to our own; see `isKernelArgument`. */
   readonly kernelArguments: readonly string[]
-  /** Values of the kernel's argument `console=`. Init writes to the last one. */
+  /** Values of the kernel's argument `console=`. The system image writes to all of them. */
   readonly consoles: readonly string[]
   /** Where a machine boots from once Jangada's system is installed on its disk. */
   readonly bootFrom: 'network' | 'disk'
@@ -47,7 +47,7 @@ export const defaultProfile: Profile = {
   name: defaultProfileName,
   image: 'jangada',
   kernelArguments: [],
-  consoles: ['ttyS0'],
+  consoles: ['tty0', 'ttyS0'],
   bootFrom: 'network',
   disk: undefined,
   mayVote: false,

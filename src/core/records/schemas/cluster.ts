@@ -104,6 +104,7 @@ export const clusterSettingsSchema = Type.Object({
   powerCycleLostSeconds: Type.Optional(count),
   /** The time in which a woken machine must become ready. */
   powerOnTimeoutSeconds: Type.Optional(count),
+  systemImageMaxAgeDays: Type.Optional(count),
 })
 export type ClusterSettingsRecord = Type.Static<typeof clusterSettingsSchema>
 

@@ -1,5 +1,6 @@
 /** The records of machines, with their conditions, disks and labels. */
 import * as Type from 'typebox'
+import { isoDay } from '../../../base/machines/image-manifest.ts'
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { count, digest, hexId, keyHash, labels, text, timeMs, version } from '../fields.ts'
 import { powerSchema } from './power.ts'
@@ -209,6 +210,8 @@ export const machineSchema = Type.Object({
   rootImage: Type.Optional(digest),
   /** The id of the system image that the machine runs (`toImageId`). Set together with `rootImage`. */
   imageId: Type.Optional(hexId),
+  /** The day of the Debian archives from which that image was built. */
+  imageDate: Type.Optional(Type.String({ pattern: isoDay.source })),
   /** The machine has stored GRUB and a bootable copy of its operating system (a boot slot) on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,

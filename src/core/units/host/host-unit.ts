@@ -133,7 +133,7 @@ function checkKey(
     // A later version of systemd might support the key, so this is only a warning.
     const suggestion = nearestWord(name, systemdKeys[section] ?? [])
     const hint = suggestion === undefined ? '' : `: did you mean ${suggestion}=?`
-    warn(line, `systemd 252 does not know ${name}= in [${section}], and ignores it${hint}`)
+    warn(line, `systemd 257 does not know ${name}= in [${section}], and ignores it${hint}`)
   }
 }
 

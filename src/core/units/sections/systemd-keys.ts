@@ -104,5 +104,35 @@ export const systemdKeys: Readonly<Record<string, readonly string[]>> = {
     TriggerLimitBurst TriggerLimitIntervalSec Unit`),
 }
 
+const newerProcessKeys = words(`
+  BindLogSockets CoredumpReceive DefaultStartupMemoryLow DelegateSubgroup ExtensionImagePolicy ImportCredential
+  LogFilterPatterns ManagedOOMMemoryPressureDurationSec MemoryKSM MemoryPressureThresholdSec MemoryPressureWatch
+  MemoryZSwapMax MemoryZSwapWriteback MountImagePolicy NFTSet PrivatePIDs RootEphemeral RootImagePolicy
+  SetLoginEnvironment StartupMemoryHigh StartupMemoryLow StartupMemoryMax StartupMemorySwapMax
+  StartupMemoryZSwapMax`)
+
+/** The keys that systemd 257, of Debian 13 and the system image, has added. systemd 252 ignores them. */
+export const newerSystemdKeys: Readonly<Record<string, readonly string[]>> = {
+  Unit: words(`
+    SurviveFinalKillSignal WantsMountsFor`),
+  Install: words(`
+    UpheldBy`),
+  Service: [
+    ...newerProcessKeys,
+    ...words(`
+      FileDescriptorStorePreserve OpenFile ReloadSignal RestartMaxDelaySec RestartMode RestartSteps`),
+  ],
+  Socket: [
+    ...newerProcessKeys,
+    ...words(`
+      PassFileDescriptorsToExec PollLimitBurst PollLimitIntervalSec`),
+  ],
+  Mount: newerProcessKeys,
+  Timer: words(`
+    DeferReactivation`),
+}
+
 export const isSystemdKey = (section: string, key: string): boolean =>
-  Object.hasOwn(systemdKeys, section) && systemdKeys[section]?.includes(key) === true
+  [systemdKeys, newerSystemdKeys].some(
+    (keys) => Object.hasOwn(keys, section) && keys[section]?.includes(key) === true,
+  )

@@ -42,7 +42,9 @@ export class Registration {
       await this.#options.machineDevices.firstRead
       const outcome = await register(this.#options, () => this.#machineFacts(host))
       if (outcome === 'written') {
-        this.#options.log.info('this machine is registered as ready')
+        const { log, machineId } = this.#options
+        // The system image keeps the last line with a `machineStatus` on its screen.
+        log.info('this machine is registered as ready', { machineId, machineStatus: 'ready' })
         this.#options.onRegistered()
       }
       if (outcome === 'left') await this.#pauseAfterLeaving()
@@ -56,7 +58,8 @@ export class Registration {
    */
   async #pauseAfterLeaving(): Promise<void> {
     const { log, clock, signal } = this.#options
-    if (!this.#hasLeft) log.warn('this machine has left the cluster: stopping its units')
+    if (!this.#hasLeft)
+      log.warn('this machine has left the cluster: stopping its units', { machineStatus: 'left' })
     this.#hasLeft = true
     await sleep(clock, readmissionCheckMs, signal)
   }

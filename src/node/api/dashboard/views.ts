@@ -268,6 +268,8 @@ export interface MachinePage {
         readonly cpus: number
         readonly memoryBytes: number
         readonly hasDisk: boolean
+        /** The day of the system image's packages. Undefined for an installed system. */
+        readonly imageDate: string | undefined
         readonly sinceMs: number
       }
     | undefined

@@ -50,6 +50,13 @@ export const statusReportSchema = namedSchema('StatusReport', 'The status of the
   units: list(unitRowSchema),
   events: list(publicEventSchema, 'The latest events, oldest first.'),
   boots: list(bootRowSchema, 'The machines that are booting, or have booted, over the network.'),
+  systemImages: list(
+    Type.Object({
+      date: string('The day of the Debian archives from which the image was built.'),
+      machines: integer('The number of ready machines that run it.'),
+    }),
+    'The oldest first. Empty in the public status.',
+  ),
 })
 export type StatusReport<Unit = UnitRow> = Omit<Shape<typeof statusReportSchema>, 'units'> & {
   readonly units: readonly Unit[]

@@ -5,6 +5,7 @@
  */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { runningImages } from '../../../base/machines/image-manifest.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { BootRow } from '../response-schemas.ts'
@@ -121,6 +122,7 @@ function* listsYielding(
   yield undefined
   const otherFields = jsonWithoutBraces({
     machines,
+    systemImages: shouldRedactMessages ? [] : runningImages(records.machines.values()),
     addresses: addressRows(snapshot.addresses, records.machines),
     events: shouldRedactMessages
       ? events.map((each) => publicEventRow(each, records.machines))

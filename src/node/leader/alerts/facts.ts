@@ -8,6 +8,7 @@ import { hostFactsOf } from '../../../core/certificates/host-state.ts'
 import { describeObstacleCounts } from '../../../core/placement/explain.ts'
 import {
   backupTargets,
+  clusterSettings,
   floatingAddresses,
   jobs,
   jobStatuses,
@@ -24,6 +25,7 @@ import {
   volumeSets,
   volumeStores,
 } from '../../../core/records/keyspace.ts'
+import { defaults } from '../../../core/records/settings.ts'
 import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
@@ -71,6 +73,7 @@ export class FactSource {
       jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
       schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
       scheduleStatuses: watchRecords(context, scheduleStatuses, leaderTerm, ignoreChange),
+      settings: watchRecords(context, clusterSettings, leaderTerm, ignoreChange),
       quota: watchRecords(context, quotaAlarm, leaderTerm, ignoreChange),
     }
   }
@@ -110,6 +113,9 @@ export class FactSource {
         key: targetKeyOf(each.url),
       })),
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
+      systemImageMaxAgeDays:
+        this.#views.settings.get('cluster')?.value.systemImageMaxAgeDays ??
+        defaults.systemImageMaxAgeDays,
       jobs: this.#jobs(),
       schedules: this.#schedules(),
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),

@@ -1,10 +1,11 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
+import { imageAgeDays } from '../../../base/machines/image-manifest.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { PublicUnitRow, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { StatusReport } from '../../../node/api/status/response-schemas.ts'
 import { defineCommand } from '../command.ts'
-import { agoText, sizeText } from '../format.ts'
+import { agoText, countText, sizeText } from '../format.ts'
 import { addressText } from '../network/addresses.ts'
 import { encryptionText } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -89,6 +90,10 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ['leader', leader === null ? 'unknown' : `${leader.name ?? leader.memberId}`],
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
     ['machines', `${ready.length} of ${machines.length} ready${offText}`],
+    ...report.systemImages.map(({ date, machines: count }) => [
+      'system image',
+      `${date}, ${countText(imageAgeDays(date, nowMs), 'day')} old, on ${countText(count, 'machine')}`,
+    ]),
     ...report.addresses.map((row) => ['address', addressText(row)]),
     ...serviceCounts(services),
     ...jobRows(units),

@@ -3015,6 +3015,13 @@ export interface PublicStatusReport {
   events: readonly PublicEvent[]
   /** The machines that are booting, or have booted, over the network. */
   boots: readonly BootRow[]
+  /** The oldest first. Empty in the public status. */
+  systemImages: readonly {
+    /** The day of the Debian archives from which the image was built. */
+    date: string
+    /** The number of ready machines that run it. */
+    machines: number
+  }[]
 }
 
 /** The public fields of a UnitRow. */
@@ -3990,6 +3997,13 @@ export interface StatusReport {
   events: readonly PublicEvent[]
   /** The machines that are booting, or have booted, over the network. */
   boots: readonly BootRow[]
+  /** The oldest first. Empty in the public status. */
+  systemImages: readonly {
+    /** The day of the Debian archives from which the image was built. */
+    date: string
+    /** The number of ready machines that run it. */
+    machines: number
+  }[]
 }
 
 export interface StopProjectRequest {

@@ -16,19 +16,19 @@ export const build = defineCommand({
           default: defaultFile,
           ...text(`File to write (default ${defaultFile})`),
         },
-        firmware: repeatableText(
-          'Debian package with firmware for network cards or disks; repeatable',
-        ),
+        kernel: text('Debian package of the kernel (default linux-image-amd64)'),
+        firmware: repeatableText('Debian package with more firmware; repeatable'),
         cache: { ...text('Directory for the build cache'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
       .example('$0 boot image build -o /srv/image.tar.zst', '')
-      .example('$0 boot image build --firmware firmware-bnx2x', '')
+      .example('$0 boot image build --kernel linux-image-amd64/trixie-backports', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
   handler: async (args) => {
-    const { environment, output, firmware = [], refresh = false } = args
+    const { environment, output, kernel, firmware = [], refresh = false } = args
     const image = await environment.imageBuild({
       output,
+      kernel,
       firmware,
       cacheDirectory: absolutePathOf(args, 'cache'),
       refresh,
