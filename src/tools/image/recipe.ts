@@ -24,6 +24,8 @@ export const rootPackages = [
   'wireguard-tools',
   // `ethtool` enables Wake-on-LAN before the machine is switched off.
   'ethtool',
+  // The node asks its machine's BMC for its address.
+  'ipmitool',
   'ca-certificates',
   'kmod',
   'docker.io',

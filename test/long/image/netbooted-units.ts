@@ -157,18 +157,17 @@ await t.test('the status shows that a container was killed at its memory limit',
   t.match(status, 'killed at its memory limit of 32 MiB')
 })
 
-await t.test('a privileged hook has capabilities that its container lacks', async (t) => {
-  const mount = 'mkdir /m && mount -t tmpfs tmpfs /m'
+await t.test('a privileged hook has all capabilities, and its container has not', async (t) => {
+  const report = 'grep CapEff /proc/self/status'
   const lines = [
     `/usr/bin/docker run --init --name hooked ${image} sleep 400000`,
-    `ExecStartPost=/usr/bin/docker exec --privileged hooked sh -c "${mount}"`,
+    `ExecStartPost=/usr/bin/docker exec --privileged hooked sh -c "${report} >/hook"`,
   ]
   await startOnMachine('hooked', lines.join('\n'))
   await waitForOutput(['jangada', 'status', 'hooked'], /active \(running\)/)
-  const script =
-    'grep -c "^tmpfs /m " /proc/mounts; mount -t tmpfs tmpfs /m 2>/dev/null || ulimit -Hn'
+  const script = `cat /hook; ${report}; ulimit -Hn`
   const command = onMachine(`docker exec $(docker ps -qf name=hooked) sh -c '${script}'`)
-  t.equal(await rack.sh(host, command, wait), '1\n1048576\n', 'and its open files are limited')
+  t.match((await rack.sh(host, command, wait)).split('\n'), [/f{10}$/, /0a80425fb$/, '1048576'])
 })
 
 await t.test('the fencer kills fenced units while the node and the engine hang', async (t) => {
