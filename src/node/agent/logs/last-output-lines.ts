@@ -97,12 +97,12 @@ export class LastOutputLines {
 }
 
 /**
- * The last line with a letter or a digit, without characters that would move a terminal's cursor or change its
+ * The last line with a letter, a digit or a redacted secret, without characters that would move a terminal's cursor or change its
  * colour. Many programs end an error with a line such as `^` or `}`, which explains nothing.
  */
 export function lastLineOf(text: string): string {
   const plain = text.replaceAll(/\p{Cc}\[[0-9;]*[A-Za-z]/gu, '')
   const lines = plain.split(/[\r\n]+/).map((line) => line.replaceAll(/\p{Cc}/gu, ' ').trim())
-  const last = lines.findLast((line) => /[\p{L}\p{N}]/u.test(line)) ?? ''
+  const last = lines.findLast((line) => /[\p{L}\p{N}…]/u.test(line)) ?? ''
   return last.length > charactersMax ? `${last.slice(0, charactersMax)}…` : last
 }
