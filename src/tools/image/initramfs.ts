@@ -15,7 +15,13 @@ import {
 } from '../../platform/files/file-tree.ts'
 import type { TreeEntry } from '../../platform/files/file-tree.ts'
 import { bootFirmware } from './firmware.ts'
-import { copyModules, copySingleModule, initramfsModuleFiles, unpackedKernel } from './kernel.ts'
+import {
+  copyModules,
+  copySingleModule,
+  initramfsModuleFiles,
+  kernelFile,
+  unpackedKernel,
+} from './kernel.ts'
 import { initramfsFirstModules, initramfsPrograms, initramfsProgramsFromRoot } from './recipe.ts'
 import { packSquashfs, squashOptions } from './root.ts'
 import type { ReadAsset } from './root.ts'
@@ -80,10 +86,7 @@ export interface InitramfsSources {
 export async function buildInitramfs(directory: string, sources: InitramfsSources): Promise<void> {
   const { packages, entries, compression } = sources
   const kernel = await unpackedKernel(packages)
-  await copyOneFile(
-    path.join(kernel.tree, 'boot', `vmlinuz-${kernel.release}`),
-    path.join(directory, 'vmlinuz'),
-  )
+  await copyOneFile(await kernelFile(kernel), path.join(directory, 'vmlinuz'))
   const tree = path.join(directory, 'tree')
   await makeDirectories(tree)
   await writeTree(tree, entries)

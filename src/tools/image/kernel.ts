@@ -3,6 +3,7 @@ import path from 'node:path'
 import { assert, assertPresent } from '../../base/assert.ts'
 import {
   copyOneFile,
+  fileExists,
   filesBelow,
   makeDirectories,
   namesIn,
@@ -37,6 +38,12 @@ export async function unpackedKernel(packages: string): Promise<KernelModules> {
 
 const modulesDirectory = ({ tree, release }: KernelModules): string =>
   path.join(tree, 'lib/modules', release)
+
+/** Debian's package of Linux 6.12 has the kernel in `boot`, and that of 7.3 beside its modules. */
+export async function kernelFile(kernel: KernelModules): Promise<string> {
+  const inBoot = path.join(kernel.tree, 'boot', `vmlinuz-${kernel.release}`)
+  return (await fileExists(inBoot)) ? inBoot : path.join(modulesDirectory(kernel), 'vmlinuz')
+}
 
 /**
  * Returns the files of the named modules and their dependencies, as sorted paths relative to `lib/modules/RELEASE`.

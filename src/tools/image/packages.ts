@@ -141,7 +141,7 @@ async function downloadKernel(apt: Apt, names: readonly string[]): Promise<reado
   const debs = [...(await apt.download(names))]
   for (const deb of debs) {
     const depends = await runTool('dpkg-deb', ['--field', deb, 'Depends'])
-    const parts = depends.matchAll(/(linux-(?:image|binary|modules)-\d\S*) \(= ([^)]+)\)/g)
+    const parts = depends.matchAll(/(linux-(?:image|base|binary|modules)-\d\S*) \(= ([^)]+)\)/g)
     debs.push(...(await apt.download([...parts].map(([, name, version]) => `${name}=${version}`))))
   }
   return debs

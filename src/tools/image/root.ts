@@ -172,9 +172,7 @@ export async function addModules(root: string, kernel: string): Promise<void> {
   const modules = path.join('usr/lib/modules', release)
   await makeDirectories(path.join(root, 'usr/lib/modules'))
   await runTool('cp', ['-a', path.join(kernel, 'lib/modules', release), path.join(root, modules)])
-  await removePaths(
-    root,
-    removedModules.map((part) => path.join(modules, 'kernel', part)),
-  )
+  const unused = ['vmlinuz', ...removedModules.map((part) => `kernel/${part}`)]
+  await removePaths(path.join(root, modules), unused)
   await indexModules(root, release)
 }
