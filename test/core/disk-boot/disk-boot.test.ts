@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
+import type { ImageManifest } from '../../../src/base/machines/image-manifest.ts'
 import {
   type BootState,
   encodeBootState,
@@ -14,6 +15,7 @@ import {
   archiveFraming,
   reusedKernelArguments,
   slotConfig,
+  slotKernelArguments,
   type SlotVersion,
 } from '../../../src/core/disk-boot/slot.ts'
 
@@ -146,5 +148,16 @@ t.test('a boot from disk keeps the console argument, but no secret from the netw
 t.test('a boot from disk does not reuse the kernel arguments of the running image', (t) => {
   const own = ['panic=5', 'console=ttyS0']
   t.same(reusedKernelArguments(`quiet panic=10 jangada.image=a1 ${own.join(' ')}\n`), own)
+  t.end()
+})
+
+t.test('a boot from disk keeps the date of its image', (t) => {
+  const date = 'jangada.image_date=2026-12-30'
+  const manifest: ImageManifest = {
+    ...{ format: 1, name: 'jangada', version: '1', kernel: '6.12', architecture: 'amd64' },
+    bootArguments: `initrd=initrd.img ${date}`,
+    files: [],
+  }
+  t.equal(slotKernelArguments(manifest, [])[0], date)
   t.end()
 })
