@@ -2,6 +2,7 @@
  * Connects a node to its container engine, to systemd, and to the blobs: archives in the cluster with the files and
  * images of units.
  */
+import { ownArchitecture } from '../platform/version.ts'
 import path from 'node:path'
 import type { AgentBlobs } from '../node/agent/resources/blobs.ts'
 import type { Blobs } from '../node/blobs/blobs.ts'
@@ -105,7 +106,7 @@ export function openEngine(
     }),
     peerImages: new PeerImages({
       ...node,
-      architecture: process.arch,
+      architecture: ownArchitecture(),
       images: containers,
       archives,
     }),

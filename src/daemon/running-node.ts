@@ -72,7 +72,7 @@ import { type TlsStreams, tlsStreams } from '../platform/tls/streams.ts'
 import { loadRenderer } from '../platform/dashboard.ts'
 import { embeddedStaticFiles } from '../platform/static-files.ts'
 import { systemSyslog } from '../platform/syslog.ts'
-import { version } from '../platform/version.ts'
+import { ownArchitecture, version } from '../platform/version.ts'
 import type { KeyPair } from '../ports/crypto.ts'
 import { sleep } from '../ports/clock.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
@@ -664,6 +664,7 @@ export class RunningNode {
       durable: this.#durable,
       ...this.#image,
       ...this.#disks,
+      architecture: ownArchitecture(),
       version: version(),
       featureLevel: binaryFeatureLevel,
       ...(hasSystemd() && { hasSystemd: true }),

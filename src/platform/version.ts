@@ -1,5 +1,7 @@
-/** The program's version. */
+/** The program's version and architecture. */
 import { readFileSync } from 'node:fs'
+import { assertPresent } from '../base/assert.ts'
+import { type Architecture, parseArchitecture } from '../base/machines/architecture.ts'
 
 /** The build defines this constant. It is absent when the program runs from a checkout. */
 declare const JANGADA_VERSION: string | undefined
@@ -10,3 +12,6 @@ export function version(): string {
   const text = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
   return (JSON.parse(text) as { version: string }).version
 }
+
+export const ownArchitecture = (): Architecture =>
+  assertPresent(parseArchitecture(process.arch), 'an architecture for which Jangada is built')

@@ -27,6 +27,7 @@ const machine = (digit: string, more: Partial<MachineRecord> = {}): MachineRecor
   roleCeiling: 'worker',
   durable: false,
   version: '1',
+  architecture: 'amd64',
   featureLevel: 1,
   liveRestore: true,
   ...more,

@@ -2,6 +2,7 @@
  * One simulated machine: a disk, a container engine, and at most one Jangada process. The disk and the engine outlive
  * the process.
  */
+import type { Architecture } from '../../src/base/machines/architecture.ts'
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
 import { toHex } from '../../src/base/encoding/bytes.ts'
@@ -122,6 +123,8 @@ export class SimulatedMachine {
   configuredAddress: string | undefined
   /** The feature level of the binary that the machine runs at its next start. */
   featureLevel = binaryFeatureLevel
+  /** Set it before the machine starts. */
+  architecture: Architecture = 'amd64'
   /** The `jangada` binary to serve after the next start, if the machine is a boot node. */
   bootBinary: Uint8Array | undefined
   /** The installed binary. Set only in upgrade tests. */
@@ -302,6 +305,7 @@ export class SimulatedMachine {
       address: () => this.address,
       configuredAddress: () => this.configuredAddress,
       crypto,
+      architecture: this.architecture,
       featureLevel: this.featureLevel,
       bootBinary: this.bootBinary,
       program: this.program,

@@ -2,6 +2,7 @@
  * Simulates one process of `jangada daemon` on a machine: the cluster core, the agent and the API, wired together as
  * in the daemon. After `kill`, none of the process's code runs.
  */
+import type { Architecture } from '../../src/base/machines/architecture.ts'
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
 import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
@@ -113,6 +114,7 @@ export interface ProcessOptions {
   >
   readonly containersWithProcesses: (ids: readonly string[]) => ReadonlySet<string>
   /** The feature level of this process's binary. */
+  readonly architecture: Architecture
   readonly featureLevel: number
   /** The binary that a boot node serves to the machines that it boots. Undefined on other machines. */
   readonly bootBinary: Uint8Array | undefined
@@ -192,7 +194,7 @@ export class SimulatedProcess {
     this.#peerImages = new PeerImages({
       ...options,
       machineId: options.machine.id,
-      architecture: 'x64',
+      architecture: options.architecture,
       core: () => this.#core!,
       images: options.containers,
       log: this.#log,
@@ -557,6 +559,7 @@ export class SimulatedProcess {
         ...(this.#options.imageDate !== undefined && { imageDate: this.#options.imageDate }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,
+        architecture: this.#options.architecture,
         featureLevel,
       },
       address: () => core.address,

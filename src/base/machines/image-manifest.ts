@@ -5,6 +5,7 @@
 import { toHex, utf8 } from '../encoding/bytes.ts'
 import { sha1 } from '../encoding/sha1.ts'
 import { JangadaError } from '../errors.ts'
+import { type Architecture, architectures } from './architecture.ts'
 import { isKernelArgument } from './kernel-argument.ts'
 
 /** The version of the image format. It is increased when earlier releases cannot boot from new images. */
@@ -28,7 +29,7 @@ export interface ImageManifest {
   readonly version: string
   /** The kernel version, as `uname -r` prints it. */
   readonly kernel: string
-  readonly architecture: 'amd64'
+  readonly architecture: Architecture
   /**
    * Kernel arguments that the image needs on every machine. Contains nothing about a cluster or a machine. In the
    * image of another operating system, `{{NAME}}` stands for the URL of the file with this name.
@@ -74,7 +75,9 @@ export function parseImageManifest(text: string): ImageManifest {
   }
   const name = textField(value, 'name')
   if (!isImageName(name)) throw invalidManifestError(`its name is ${JSON.stringify(name)}`)
-  if (value['architecture'] !== 'amd64') throw invalidManifestError('its architecture is not amd64')
+  const architecture = architectures.find((each) => each === value['architecture'])
+  if (architecture === undefined)
+    throw invalidManifestError(`its architecture is not ${architectures.join(' or ')}`)
   const bootArguments = textField(value, 'bootArguments')
   if (!/^[\x20-\x7e]*$/.test(bootArguments))
     throw invalidManifestError('its bootArguments have invalid characters')
@@ -86,7 +89,7 @@ export function parseImageManifest(text: string): ImageManifest {
     name,
     version: textField(value, 'version'),
     kernel: textField(value, 'kernel'),
-    architecture: 'amd64',
+    architecture,
     bootArguments,
     ...(joins ? {} : { joins }),
     files,

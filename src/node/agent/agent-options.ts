@@ -42,6 +42,7 @@ export type OwnFacts = Pick<
   | 'rootImage'
   | 'imageId'
   | 'imageDate'
+  | 'architecture'
   | 'version'
   | 'featureLevel'
   | 'hasSystemd'

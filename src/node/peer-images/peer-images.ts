@@ -81,7 +81,7 @@ interface ClusterAccess {
 
 export interface PeerImagesOptions {
   readonly machineId: string
-  /** Images are copied only between machines with the same value, such as `x64`. */
+  /** Images are copied only between machines with the same value, such as `amd64`. */
   readonly architecture: string
   /** Called only after the node has started. */
   readonly core: () => ClusterAccess

@@ -23,7 +23,7 @@ t.test('an invalid manifest is refused with the reason', (t) => {
     [{ ...manifest, format: 2 }, /format is 2/],
     [{ ...manifest, name: '../etc' }, /name is/],
     [{ ...manifest, name: undefined }, /name is missing/],
-    [{ ...manifest, architecture: 'arm64' }, /architecture/],
+    [{ ...manifest, architecture: 'riscv64' }, /architecture/],
     [{ ...manifest, bootArguments: 'a\nb' }, /bootArguments/],
     [{ ...manifest, bootArguments: 'a'.repeat(513) }, /bootArguments/],
     [{ ...manifest, files: 'vmlinuz' }, /list/],

@@ -28,6 +28,7 @@ export function machinePut(
       durable: true,
       version: '0.0.0',
       featureLevel: binaryFeatureLevel,
+      architecture: 'amd64',
       liveRestore: true,
     },
     id,

@@ -38,6 +38,7 @@ const machineOf = (id: MachineId): MachineRecord => ({
   durable: false,
   version: '',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 })
 

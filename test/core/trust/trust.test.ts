@@ -75,6 +75,7 @@ const machine = (status: MachineRecord['status'], keyHash: string): MachineRecor
   durable: false,
   version: '',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 })
 /** A request with a boot nonce and a new key, key 2. (`applicant` has key 1.) */

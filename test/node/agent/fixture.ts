@@ -141,6 +141,7 @@ export class AgentFixture {
         metadata: { disk: 'ssd' },
         durable: true,
         version: '0.1.0',
+        architecture: 'amd64',
         featureLevel: 1,
       },
       address: () => '10.0.0.1',

@@ -60,6 +60,7 @@ export const realAgent = (
       metadata: {},
       durable: true,
       version: '0.1.0',
+      architecture: 'amd64',
       featureLevel: 1,
     },
     address: () => '10.0.0.1',

@@ -241,6 +241,7 @@ export const machine = (
       durable: true,
       version: '0.1.0',
       featureLevel: 1,
+      architecture: 'amd64',
       liveRestore: true,
       ...changes,
     },

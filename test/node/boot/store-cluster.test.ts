@@ -30,6 +30,7 @@ const machine = (
   durable,
   version: '1',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 })
 

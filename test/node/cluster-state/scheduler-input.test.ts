@@ -32,6 +32,7 @@ const machine: MachineRecord = {
   durable: true,
   version: '0.1.0',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 }
 const unit = (name: string, file: string, desired: UnitRecord['desired']): UnitRecord => ({

@@ -219,6 +219,7 @@ export async function recordMachine(
     durable: false,
     version: '0',
     featureLevel: 1,
+    architecture: 'amd64',
     liveRestore: true,
     ...more,
   }

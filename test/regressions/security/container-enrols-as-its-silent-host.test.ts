@@ -28,6 +28,7 @@ const machine = (status: MachineRecord['status'], statusSinceMs: number): Machin
   durable: false,
   version: '1',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 })
 

@@ -50,6 +50,7 @@ const machineRecord = (name: string): MachineRecord => ({
   durable: true,
   version: '0',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 })
 

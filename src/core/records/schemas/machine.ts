@@ -1,5 +1,6 @@
 /** The records of machines, with their conditions, disks and labels. */
 import * as Type from 'typebox'
+import { architectures } from '../../../base/machines/architecture.ts'
 import { isoDay } from '../../../base/machines/image-manifest.ts'
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { count, digest, hexId, keyHash, labels, text, timeMs, version } from '../fields.ts'
@@ -198,6 +199,7 @@ export const machineSchema = Type.Object({
   conditions: Type.Optional(conditionsSchema),
   /** The kernel's boot id. It changes when the machine restarts. */
   bootId: text,
+  architecture: Type.Enum(architectures),
   cpus: count,
   memoryBytes: count,
   /** A copy from the machine's admission, only for display. */

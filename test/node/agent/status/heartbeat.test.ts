@@ -257,6 +257,7 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
     bootId: 'boot-1',
     cpus: 2,
     memoryBytes: 2 ** 31,
+    architecture: 'amd64',
     liveRestore: true,
     roleCeiling: 'worker',
     metadata: { disk: 'ssd' },

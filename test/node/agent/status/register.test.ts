@@ -17,6 +17,7 @@ const facts: MachineFacts = {
   durable: false,
   version: '0',
   featureLevel: 1,
+  architecture: 'amd64',
   liveRestore: true,
 }
 

@@ -419,6 +419,7 @@ t.test('labels set for an unknown machine are applied when it joins', async (t) 
     durable: false,
     version: '0.1.0',
     featureLevel: 1,
+    architecture: 'amd64' as const,
     liveRestore: true,
   }
   t.equal(await register(context, () => facts), 'written')

@@ -51,6 +51,7 @@ t.test('an operator sees which boot profile applies to a machine, and why', asyn
     durable: false,
     version: '0',
     featureLevel: 1,
+    architecture: 'amd64',
     liveRestore: true,
   } as const
   const metadata = { gpu: 'yes' }

@@ -117,6 +117,7 @@ t.test('a machine that is ready keeps its address', async (t) => {
     durable: false,
     version: '0',
     featureLevel: 1,
+    architecture: 'amd64',
     liveRestore: true,
   } as const
   node.store.put(keyspace.machines.put(machine, id))

@@ -26,6 +26,7 @@ async function makeBootNode(): Promise<Node> {
     durable: true,
     version: '0',
     featureLevel: 1,
+    architecture: 'amd64',
     liveRestore: true,
   } as const
   node.store.put(keyspace.machines.put({ ...machine, dhcpSubnets }, id))
