@@ -7,7 +7,7 @@ import { mkdir, open } from 'node:fs/promises'
 import path from 'node:path'
 import { type CgroupLayout, cgroupDirs, createCgroups } from './processes/cgroups.ts'
 import { enableControllers, raiseCpuWeight, withCgroups } from './processes/cgroups.ts'
-import { firmwareArguments, prepareFirmware } from './firmware.ts'
+import { firmwareArguments, prepareFirmware, qemuProgram } from './firmware.ts'
 import { cgroupName, portName, rackPaths } from './names.ts'
 import { addTap, inNetwork, removePort } from './network/network.ts'
 import { type ProcessRef, isAlive, startDetached } from './processes/processes.ts'
@@ -98,7 +98,7 @@ export function qemuArguments(blank: BlankSpec, serialFile: string): string[] {
     ['-boot', 'reboot-timeout=5000'],
     ...(blank.diskBytes === undefined ? [] : diskArguments(diskFile(serialFile))),
   ]
-  return ['qemu-system-x86_64', '-nodefaults', '-no-user-config', ...options.flat()]
+  return [qemuProgram(blank.firmware), '-nodefaults', '-no-user-config', ...options.flat()]
 }
 
 /** Switches the machine on. After each power cycle, output is appended to the same serial log. */

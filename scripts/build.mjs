@@ -1,9 +1,11 @@
-/** `npm run build`: builds dist/jangada and dist/jangada-rack. */
+/** `npm run build [-- --arch NAME]`: builds dist/jangada and dist/jangada-rack, or the binary for amd64 or arm64. */
 import { buildBinary } from './lib/binary.mjs'
-import { runMain, say } from './lib/project.mjs'
-import { setUp } from './lib/setup.mjs'
+import { architectureOption, runMain, say } from './lib/project.mjs'
+import { setUp, setUpEmulation } from './lib/setup.mjs'
 
 await runMain(async () => {
+  const architecture = architectureOption(process.argv)
   await setUp({ machine: true, tests: false, demo: false })
-  say(await buildBinary())
+  await setUpEmulation(architecture)
+  say(await buildBinary(architecture))
 })

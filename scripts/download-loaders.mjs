@@ -5,33 +5,41 @@
  * The packages are unpacked but not installed: on a UEFI machine, installing them would change that machine's boot
  * loader.
  */
-import { copyFileSync, mkdirSync, renameSync, rmSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { signedLoadersDirectory } from './lib/loaders.mjs'
+import { packSite } from './lib/static-files.mjs'
 import { openApt } from '../src/tools/image/apt-download.ts'
 import { machineSources, sourceLines } from '../src/tools/image/apt-sources.ts'
 import { listPackageFiles, packagesFile, unpack } from '../src/tools/image/packages.ts'
-import { writeText } from '../src/platform/files/file-tree.ts'
+import { loaderArchitectures } from '../src/tools/image/recipe.ts'
 
-/** Debian's codename for `signedLoadersRelease`. */
+/** Debian's codename for `downloadedRelease`. */
 const codenameOfLoaders = 'trixie'
-/** For each package: the path of the loader in the package, and the name under which it is saved. */
-const files = {
-  'shim-signed': ['usr/lib/shim/shimx64.efi.signed', 'shimx64.efi'],
-  'grub-efi-amd64-signed': ['usr/lib/grub/x86_64-efi-signed/grubnetx64.efi.signed', 'grubx64.efi'],
-}
 
 const { sources } = await machineSources(codenameOfLoaders)
 const work = `${signedLoadersDirectory}.new`
 rmSync(work, { recursive: true, force: true })
-mkdirSync(`${work}/unpacked`, { recursive: true })
-const apt = await openApt(`${work}/apt`, sourceLines(sources))
-const debs = await apt.download(Object.keys(files))
-for (const deb of debs) await unpack(deb, `${work}/unpacked`)
-for (const [from, name] of Object.values(files)) {
-  copyFileSync(path.join(work, 'unpacked', from), path.join(work, name))
+const loaders = new Map()
+let packages = ''
+for (const [architecture, { uefi, grub }] of Object.entries(loaderArchitectures)) {
+  const unpacked = path.join(work, architecture, 'unpacked')
+  mkdirSync(unpacked, { recursive: true })
+  const apt = await openApt(path.join(work, architecture), sourceLines(sources), architecture)
+  const debs = await apt.download(['shim-signed', `grub-efi-${architecture}-signed`])
+  for (const deb of debs) await unpack(deb, unpacked)
+  packages += await listPackageFiles(debs)
+  for (const [name, from] of [
+    [`shim${uefi}.efi`, `usr/lib/shim/shim${uefi}.efi.signed`],
+    [`grub${uefi}.efi`, `usr/lib/grub/${grub}-efi-signed/grubnet${uefi}.efi.signed`],
+  ]) {
+    copyFileSync(path.join(unpacked, from), path.join(work, name))
+    loaders.set(name, readFileSync(path.join(work, name)))
+  }
+  rmSync(path.join(work, architecture), { recursive: true })
 }
-await writeText(path.join(work, packagesFile), await listPackageFiles(debs))
-for (const name of ['apt', 'unpacked']) rmSync(path.join(work, name), { recursive: true })
+writeFileSync(path.join(work, packagesFile), packages)
+// Compressed together, the loaders of a second architecture take a quarter of their space.
+packSite('loaders', loaders)
 rmSync(signedLoadersDirectory, { recursive: true, force: true })
 renameSync(work, signedLoadersDirectory)

@@ -7,8 +7,9 @@ import path from 'node:path'
 import { buildBinary } from './lib/binary.mjs'
 import { checkKey, signSums, sumsFile, writeSums } from './lib/checksums.mjs'
 import { buildSystemImage } from './lib/image.mjs'
-import { UserError, inRoot, runMain, say } from './lib/project.mjs'
+import { UserError, architectures, inRoot, runMain, say } from './lib/project.mjs'
 import { writeBinarySbom, writeImageSbom } from './lib/sbom.mjs'
+import { setUpEmulation } from './lib/setup.mjs'
 import { buildClient } from './packages/client.mjs'
 import { buildDeb, readChangelog } from './packages/deb.mjs'
 
@@ -33,25 +34,38 @@ function readArguments(words) {
   return options
 }
 
+/** Writes the files of one architecture. Their names do not depend on the computer that builds them. */
+async function addBuild({ architecture, binary, image }) {
+  const suffix = architecture === 'amd64' ? '' : `-${architecture}`
+  const [binaryFile, imageName] = ['jangada', 'jangada-image'].map((name) =>
+    path.join(directory, `${name}${suffix}`),
+  )
+  copyFileSync(binary, binaryFile)
+  copyFileSync(image.path, `${imageName}.tar.zst`)
+  await buildDeb(binary, directory, architecture)
+  await writeBinarySbom(binaryFile, `${binaryFile}.cdx.json`, architecture)
+  await writeImageSbom(`${imageName}.tar.zst`, `${imageName}.cdx.json`, image.packages)
+}
+
 await runMain(async () => {
   const { key, ...imageOptions } = readArguments(process.argv.slice(2))
   // These checks come first, because the build takes minutes.
   if (key !== undefined) checkKey(key)
   readChangelog()
-  const binary = await buildBinary()
-  const image = await buildSystemImage(imageOptions)
+  const builds = []
+  for (const architecture of Object.keys(architectures)) {
+    await setUpEmulation(architecture)
+    const binary = await buildBinary(architecture)
+    const image = await buildSystemImage({ ...imageOptions, architecture })
+    builds.push({ architecture, binary, image })
+  }
 
   rmSync(directory, { recursive: true, force: true })
   mkdirSync(directory, { recursive: true })
-  const inRelease = (name) => path.join(directory, name)
-  const services = ['jangada', 'jangada-shutdown'].map((name) => inRoot(`systemd/${name}.service`))
-  for (const file of [binary, image.path, ...services]) {
-    copyFileSync(file, inRelease(path.basename(file)))
-  }
-  await buildDeb(binary, directory)
+  for (const build of builds) await addBuild(build)
+  for (const name of ['jangada.service', 'jangada-shutdown.service'])
+    copyFileSync(inRoot('systemd', name), path.join(directory, name))
   await buildClient(directory)
-  await writeBinarySbom(binary, inRelease('jangada.cdx.json'))
-  await writeImageSbom(image.path, inRelease('jangada-image.cdx.json'), image.packages)
   const sums = await writeSums(directory)
   if (key !== undefined) await signSums(directory, key)
   say(`release: ${directory}\n${sums.trimEnd()}`)

@@ -8,7 +8,7 @@ import { escapeControlCharacters } from './base/text/control-characters.ts'
 import { describeError, isJangadaError } from './base/errors.ts'
 import { plainUpConfig, type UpConfig } from './daemon/config.ts'
 import { StandardOutput, writeBytes } from './platform/standard-output.ts'
-import { version } from './platform/version.ts'
+import { ownArchitecture, version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
 
 const output = new StandardOutput()
@@ -233,6 +233,7 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
   const { systemClock } = await import('./platform/clock.ts')
   const { fromUtf8 } = await import('./base/encoding/bytes.ts')
   return buildImage({
+    architecture: options.architecture ?? ownArchitecture(),
     output: options.output,
     cacheDirectory: options.cacheDirectory ?? defaultCacheDirectory,
     productVersion: version(),

@@ -5,7 +5,7 @@
 import { chmodSync, copyFileSync, existsSync, mkdirSync } from 'node:fs'
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { UserError, capture, filesUnder, hashOf, inRoot, pinnedNode } from './project.mjs'
+import { UserError, filesUnder, hashOf, inRoot, nameFor, pinnedNode } from './project.mjs'
 import { root, say, seconds } from './project.mjs'
 import { rootPages } from '../docs-site/links.mjs'
 import { bundle, bundleNameOf, separatePackages } from './bundle.mjs'
@@ -15,13 +15,11 @@ import { trimIcuData } from './icu-data.mjs'
 import { loaders } from './loaders.mjs'
 import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
+import { downloadPackages, runOrThrow, targetOf } from './target.mjs'
 import { onlyQuickCommands } from './without-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
-
-/** The package with the native part of koffi for this processor. The binary contains one file of it. */
-export const nativeKoffi = `node_modules/@koromix/koffi-linux-${process.arch}`
 
 /** The marker in Node's executable that tells Node that it contains a program. */
 const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
@@ -61,41 +59,41 @@ const warmUpCommands = {
   },
 }
 
-const output = inRoot('dist/jangada')
-const inputsHashFile = inRoot('dist/.jangada-inputs')
-const buildDirectory = inRoot('.cache/build')
 /**
  * The outputs of esbuild's metafiles, which list every file in the bundles. The SBOM of a release lists the packages of these
  * files.
  */
-export const bundleContentsFile = path.join(buildDirectory, 'bundle.json')
+export const bundleContentsFile = inRoot('.cache/build/bundle.json')
 
 /**
  * Builds dist/jangada, unless it was already built from exactly these inputs. Resolves to its path. Also writes
- * dist/jangada-rack.
+ * dist/jangada-rack. The binary for another `architecture` has that in its name, and needs `setUpEmulation`.
  */
-export async function buildBinary() {
+export async function buildBinary(architecture) {
+  const target = targetOf(architecture)
+  const name = nameFor('jangada', target.architecture)
+  const [output, inputsHashFile] = [inRoot('dist', name), inRoot(`dist/.${name}-inputs`)]
+  const directory = inRoot('.cache', nameFor('build', target.architecture))
   writeRackLauncher()
+  await downloadPackages(target)
   const sources = hashSources()
-  if (isBuiltFrom(sources)) return output
+  const results = [output, bundleContentsFile, dashboardContentsFile, inputsHashFile]
+  const inputs = () => hashInputs(sources, target)
+  if (results.every(existsSync) && readFileSync(inputsHashFile, 'utf8') === inputs()) return output
   await Promise.all([buildDocsSite(), buildDashboard()])
-  const inputs = hashInputs(sources)
+  const inputsHash = inputs()
   const startMs = Date.now()
-  say('build: dist/jangada')
-  mkdirSync(buildDirectory, { recursive: true })
-  mkdirSync(path.dirname(output), { recursive: true })
-  await makeEntry()
-  await makeBlob({ ...allAssets(), ...(await makeBundles()) })
-  await embedInNode()
-  writeFileSync(inputsHashFile, inputs)
+  say(`build: dist/${name}`)
+  for (const each of [directory, path.dirname(bundleContentsFile), path.dirname(output)])
+    mkdirSync(each, { recursive: true })
+  await makeEntry(directory)
+  const assets = { ...allAssets(target), ...(await makeBundles(directory, target)) }
+  await embedInNode(await makeBlob(assets, directory, target), output, target)
+  writeFileSync(inputsHashFile, inputsHash)
   const megabytes = (statSync(output).size / 1e6).toFixed(0)
-  say(`build: dist/jangada, ${megabytes} MB (${seconds(startMs)})`)
+  say(`build: dist/${name}, ${megabytes} MB (${seconds(startMs)})`)
   return output
 }
-
-const isBuiltFrom = (sources) =>
-  [output, bundleContentsFile, dashboardContentsFile, inputsHashFile].every(existsSync) &&
-  readFileSync(inputsHashFile, 'utf8') === hashInputs(sources)
 
 /** Includes the sources of the documentation and the dashboard, so that the check need not run their builds. */
 function hashSources() {
@@ -107,29 +105,25 @@ function hashSources() {
   ])
 }
 
-function hashInputs(sources) {
-  const assets = allAssets()
+function hashInputs(sources, target) {
+  const assets = allAssets(target)
   return hashOf(Object.values(assets), [sources, ...Object.keys(assets)].join())
 }
 
-const allAssets = () => ({ ...assetFiles(), ...staticAssets('docs'), ...staticAssets('dashboard') })
-
 /** Maps the name that each embedded file has in the binary to its path on this computer. */
-function assetFiles() {
-  const assets = {}
+function allAssets(target) {
+  for (const file of Object.values(loaders)) {
+    if (!existsSync(file)) throw new UserError(`build: ${file} is missing; run npm run setup first`)
+  }
+  const assets = { 'koffi.node': target.koffi, 'undionly.kpxe': loaders['undionly.kpxe'] }
   for (const directory of assetDirectories) {
     for (const file of filesUnder(inRoot(directory))) assets[path.relative(root, file)] = file
   }
-  for (const [name, file] of Object.entries(loaders)) {
-    if (!existsSync(file)) throw new UserError(`build: ${file} is missing; run npm run setup first`)
-    assets[`loaders/${name}`] = file
-  }
-  assets['koffi.node'] = inRoot(nativeKoffi, `linux_${process.arch}/koffi.node`)
-  return assets
+  return Object.assign(assets, ...['docs', 'dashboard', 'loaders'].map(staticAssets))
 }
 
 /** Writes the script that the binary runs first. */
-async function makeEntry() {
+async function makeEntry(buildDirectory) {
   const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
   // Only the pinned Node is sure to read TypeScript.
   const list = `require('./src/tools/cli/quick-commands.ts').quickCommands.keys().toArray().join()`
@@ -144,7 +138,7 @@ async function makeEntry() {
  * Writes the bundles that entry.cjs loads, each as a function with its code cache. Resolves with the paths of the
  * files, by asset name.
  */
-async function makeBundles() {
+async function makeBundles(buildDirectory, target) {
   const entries = [
     ['main', './src/main.ts'],
     ['quick', './src/main.ts', [onlyQuickCommands]],
@@ -161,7 +155,7 @@ async function makeBundles() {
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
     for (const [cache, options] of codeCachesOf(name)) {
       files[cache] = path.join(buildDirectory, cache)
-      await writeCodeCache(script, cache, buildDirectory, options)
+      await writeCodeCache(script, cache, buildDirectory, { ...options, target })
     }
   }
   writeFileSync(bundleContentsFile, JSON.stringify({ outputs }))
@@ -180,7 +174,8 @@ function codeCachesOf(name) {
   return [[`${name}.cache`, { flags: [...daemonV8Flags, ...polyfill], warmUp: ['load'] }]]
 }
 
-async function makeBlob(assets) {
+/** Resolves with the path of the file that contains the program and its assets. */
+async function makeBlob(assets, buildDirectory, target) {
   const config = {
     main: 'entry.cjs',
     output: 'jangada.blob',
@@ -192,16 +187,19 @@ async function makeBlob(assets) {
     assets,
   }
   writeFileSync(path.join(buildDirectory, 'sea.json'), JSON.stringify(config, undefined, 2))
-  await runForCodeCache(['--experimental-sea-config', 'sea.json'], 'jangada.blob', buildDirectory)
+  const args = ['--experimental-sea-config', 'sea.json']
+  await runForCodeCache(args, config.output, buildDirectory, target)
+  return path.join(buildDirectory, config.output)
 }
 
 /**
  * Writes V8's code cache of `script` to the file `cache`. Both are names in `directory`. The cache is valid for
  * `v8Flags` plus `flags`. `warmUp` is a command line that the script runs first.
  */
-export function writeCodeCache(script, cache, directory, { flags = [], warmUp = [] } = {}) {
+export function writeCodeCache(script, cache, directory, options = {}) {
+  const { flags = [], warmUp = [], target = targetOf() } = options
   const args = [...flags, inRoot('scripts/lib/code-cache.cjs'), script, cache, ...warmUp]
-  return runForCodeCache(args, cache, directory)
+  return runForCodeCache(args, cache, directory, target)
 }
 
 /**
@@ -215,10 +213,10 @@ export function writeCodeCache(script, cache, directory, { flags = [], warmUp = 
  * One of 13 builds differed in a few bytes before the environment was emptied. It is not proven that the environment
  * was the cause, so Node runs until two results are the same.
  */
-async function runForCodeCache(args, file, directory) {
+async function runForCodeCache(args, file, directory, { runNode }) {
   const results = new Set()
   for (let attempt = 0; attempt < 10; attempt += 1) {
-    const command = ['-i', pinnedNode, ...v8Flags, '--predictable', ...args]
+    const command = ['-i', ...runNode, ...v8Flags, '--predictable', ...args]
     await runOrThrow('env', command, { cwd: directory })
     const hash = hashOf([path.join(directory, file)])
     if (results.has(hash)) return
@@ -234,15 +232,14 @@ async function runForCodeCache(args, file, directory) {
  * cache such a file in pages of up to 2 MB and charge a whole page to every process that touches one byte of it. A copy
  * is cached in small pages, as are the copies that the machines of a cluster run.
  */
-async function embedInNode() {
+async function embedInNode(blob, output, { node, strip }) {
   const draft = `${output}.draft`
   const copy = `${output}.new`
-  copyFileSync(pinnedNode, draft)
+  copyFileSync(node, draft)
   chmodSync(draft, 0o755)
-  await runOrThrow('strip', [draft])
+  await runOrThrow(strip, [draft])
   trimIcuData(draft)
   const postject = inRoot('node_modules/postject/dist/cli.js')
-  const blob = path.join(buildDirectory, 'jangada.blob')
   const fuse = ['--sentinel-fuse', sentinelFuse]
   try {
     await runOrThrow(pinnedNode, [postject, draft, 'NODE_SEA_BLOB', blob, ...fuse])
@@ -252,10 +249,4 @@ async function embedInNode() {
     rmSync(draft, { force: true })
     rmSync(copy, { force: true })
   }
-}
-
-async function runOrThrow(command, args, options) {
-  const { code, output: text } = await capture(command, args, options)
-  if (code !== 0) throw new Error(`build: ${path.basename(command)} ended with ${code}:\n${text}`)
-  return text
 }

@@ -1,17 +1,23 @@
 /** Builds dist/jangada-image.tar.zst and prints the progress. It needs a Node that runs TypeScript. */
-import { inRoot, say } from './project.mjs'
+import { inRoot, nameFor, ownArchitecture, say } from './project.mjs'
 
 /**
- * `quick`, `refresh` and `cacheDirectory` are the options of `buildImage` in src/tools/image/build.ts.
+ * The options are those of `buildImage` in src/tools/image/build.ts.
  * Resolves to its result.
  */
-export async function buildSystemImage({ quick = false, refresh = false, cacheDirectory }) {
+export async function buildSystemImage({
+  architecture = ownArchitecture,
+  quick = false,
+  refresh = false,
+  cacheDirectory,
+}) {
   const { buildImage, defaultCacheDirectory } = await import('../../src/tools/image/build.ts')
   const { embeddedAsset } = await import('../../src/platform/assets.ts')
   const { systemClock } = await import('../../src/platform/clock.ts')
   const { version } = await import('../../src/platform/version.ts')
   const image = await buildImage({
-    output: inRoot('dist/jangada-image.tar.zst'),
+    architecture,
+    output: inRoot(`dist/${nameFor('jangada-image', architecture)}.tar.zst`),
     cacheDirectory: cacheDirectory ?? defaultCacheDirectory,
     productVersion: version(),
     firmware: [],

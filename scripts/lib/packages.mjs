@@ -74,3 +74,13 @@ export function neededFiles({ tests, demo = true, release }) {
     package: name === 'docker-cli' && release === 12 ? 'docker.io' : name,
   }))
 }
+
+/** What the builds for another architecture need. `gnu` is its name in GNU's and QEMU's tools. */
+export const emulationFiles = (architecture, gnu) =>
+  [
+    [`qemu-${gnu}-static`, 'qemu-user-static', "runs Node, and the scripts of Debian's packages"],
+    ['update-binfmts', 'binfmt-support', 'makes the kernel start this emulator'],
+    ['arch-test', 'arch-test', 'checks that it does'],
+    [`/usr/${gnu}-linux-gnu/lib/libstdc++.so.6`, `libstdc++6-${architecture}-cross`, 'for Node'],
+    [`${gnu}-linux-gnu-strip`, `binutils-${gnu.replace('_', '-')}-linux-gnu`, 'strips the binary'],
+  ].map(([file, name]) => ({ file, package: name }))

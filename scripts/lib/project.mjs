@@ -157,3 +157,21 @@ export function hashOf(files, more = '') {
 }
 
 export const seconds = (sinceMs) => `${((Date.now() - sinceMs) / 1000).toFixed(1)} s`
+
+/** The architectures of a release, each with its name in Node and npm, and its name in GNU's and QEMU's tools. */
+export const architectures = {
+  amd64: { node: 'x64', gnu: 'x86_64' },
+  arm64: { node: 'arm64', gnu: 'aarch64' },
+}
+export const ownArchitecture = process.arch === 'arm64' ? 'arm64' : 'amd64'
+
+/** The name of a file in `dist`. That for this computer's architecture has no suffix. */
+export const nameFor = (name, architecture) =>
+  architecture === ownArchitecture ? name : `${name}-${architecture}`
+
+/** The value of `--arch` among `words`, or else this computer's architecture. */
+export function architectureOption(words) {
+  const name = words.includes('--arch') ? words[words.indexOf('--arch') + 1] : ownArchitecture
+  if (Object.hasOwn(architectures, name)) return name
+  throw new UserError(`--arch needs ${Object.keys(architectures).join(' or ')}`)
+}

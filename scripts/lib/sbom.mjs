@@ -6,10 +6,11 @@ import { createHash } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { Contrib, Enums, Models, Serialize, Spec } from '@cyclonedx/cyclonedx-library'
-import { bundleContentsFile, nativeKoffi } from './binary.mjs'
+import { bundleContentsFile } from './binary.mjs'
 import { dashboardContentsFile } from './dashboard.mjs'
-import { loaders, signedLoadersDirectory, signedLoadersRelease } from './loaders.mjs'
+import { loaders, signedLoadersDirectory, downloadedRelease } from './loaders.mjs'
 import { capture, inRoot } from './project.mjs'
+import { targetOf } from './target.mjs'
 
 const { ComponentType, HashAlgorithm } = Enums
 const { Component } = Models
@@ -19,15 +20,18 @@ const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
  * Lists the npm packages in the bundle, Node with the libraries in it, and the boot loaders. `file` is the binary, and
  * its SBOM is written to `output`.
  */
-export async function writeBinarySbom(file, output) {
-  const components = [...bundledPackages(), nodeComponent(), ...(await loaderComponents())]
+export async function writeBinarySbom(file, output, architecture) {
+  const components = [
+    ...bundledPackages(architecture),
+    nodeComponent(),
+    ...(await loaderComponents()),
+  ]
   writeSbom(file, output, components)
 }
 
 /** Lists the `packages` of the image as src/tools/image/packages.ts returns them. */
 export async function writeImageSbom(file, output, packages) {
-  const distribution = await debianRelease()
-  const components = packages.map((each) => debianComponent(each, distribution))
+  const components = packages.map((each) => debianComponent(each, downloadedRelease))
   writeSbom(file, output, components)
 }
 
@@ -64,20 +68,20 @@ export function packageDirectories(outputs) {
 }
 
 /** The directories of the npm packages in the bundle or the dashboard, and of the native part of koffi. */
-export function binaryPackageDirectories() {
+export function binaryPackageDirectories(architecture) {
   const outputs = [bundleContentsFile, dashboardContentsFile].flatMap((file) =>
     Object.values(JSON.parse(readFileSync(file, 'utf8')).outputs),
   )
-  return [nativeKoffi, ...packageDirectories(outputs)]
+  return [targetOf(architecture).koffiPackage, ...packageDirectories(outputs)]
 }
 
-function bundledPackages() {
+function bundledPackages(architecture) {
   const { Builders, Factories } = Contrib.FromNodePackageJson
   const builder = new Builders.ComponentBuilder(
     new Factories.ExternalReferenceFactory(),
     new Contrib.License.Factories.LicenseFactory(),
   )
-  return binaryPackageDirectories().map((directory) => {
+  return binaryPackageDirectories(architecture).map((directory) => {
     const manifest = JSON.parse(readFileSync(inRoot(directory, 'package.json'), 'utf8'))
     const component = builder.makeComponent(manifest, ComponentType.Library)
     // `%40` is the `@` of a scope.
@@ -114,20 +118,19 @@ const generic = (name, libraryVersion) =>
 async function loaderComponents() {
   const { readPackages } = await import('../../src/tools/image/packages.ts')
   const packages = [await installedPackage('ipxe'), ...(await readPackages(signedLoadersDirectory))]
-  const filesOf = {
-    ipxe: ['undionly.kpxe'],
-    'shim-signed': ['shimx64.efi'],
-    'grub-efi-amd64-signed': ['grubx64.efi'],
-  }
+  const { loaderArchitectures } = await import('../../src/tools/image/recipe.ts')
+  const fileOf = ({ name, architecture }) =>
+    name === 'ipxe'
+      ? 'undionly.kpxe'
+      : `${name.split('-')[0]}${loaderArchitectures[architecture].uefi}.efi`
   return Promise.all(
     packages.map(async (each) => {
-      const distribution = each.name === 'ipxe' ? await debianRelease() : signedLoadersRelease
+      const distribution = each.name === 'ipxe' ? await debianRelease() : downloadedRelease
       const component = debianComponent(each, distribution)
-      for (const name of filesOf[each.name]) {
-        const loader = new Component(ComponentType.File, name, { bomRef: name })
-        loader.hashes.set(HashAlgorithm['SHA-256'], sha256(loaders[name]))
-        component.components.add(loader)
-      }
+      const name = fileOf(each)
+      const loader = new Component(ComponentType.File, name, { bomRef: name })
+      loader.hashes.set(HashAlgorithm['SHA-256'], sha256(loaders[name]))
+      component.components.add(loader)
       return component
     }),
   )

@@ -7,10 +7,10 @@ import { appendFileSync, existsSync, mkdirSync } from 'node:fs'
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { UserError, capture, findFile, hashOf, inRoot, pinnedNode, run, say } from './project.mjs'
-import { seconds } from './project.mjs'
+import { architectures, ownArchitecture, seconds } from './project.mjs'
 import { installSignedLoaders } from './loaders.mjs'
 import { withLock } from './lock.mjs'
-import { neededFiles } from './packages.mjs'
+import { emulationFiles, neededFiles } from './packages.mjs'
 
 /** How long apt-get waits for the dpkg lock while another program installs packages. */
 const aptLockSeconds = 600
@@ -37,6 +37,17 @@ export async function setUp({ machine, tests = true, demo = true }) {
     if (machine) await installSignedLoaders(install)
     if (tests) await buildTapTestClass()
   })
+}
+
+/** Prepares this computer to build for `architecture`. For another one than its own, it needs root. */
+export async function setUpEmulation(architecture) {
+  if (architecture === ownArchitecture) return
+  const { gnu } = architectures[architecture]
+  const missing = emulationFiles(architecture, gnu).filter(({ file }) => !findFile(file))
+  await installDebianPackages(missing.map((each) => each.package))
+  // In a container, no service registers the emulator.
+  if ((await capture('arch-test', [architecture])).code !== 0)
+    await install('update-binfmts', ['--enable', `qemu-${gnu}`])
 }
 
 function checkSystem(machine) {

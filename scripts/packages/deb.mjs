@@ -12,8 +12,9 @@ import path from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { version } from '../../src/platform/version.ts'
 import { scripts } from '../../src/tools/cli/completion/scripts.ts'
-import { UserError, capture, inRoot } from '../lib/project.mjs'
+import { UserError, capture, inRoot, ownArchitecture } from '../lib/project.mjs'
 import { binaryPackageDirectories } from '../lib/sbom.mjs'
+import { targetOf } from '../lib/target.mjs'
 import { licenseText } from './licenses.mjs'
 import { manualPage } from './manual-page.mjs'
 
@@ -23,7 +24,6 @@ const executables = [
   `${binaryDirectory}/jangada`,
   ...maintainerScripts.map((name) => `DEBIAN/${name}`),
 ]
-const architecture = { x64: 'amd64', arm64: 'arm64' }[process.arch]
 
 const read = (file) => readFileSync(inRoot(file), 'utf8')
 const readDebian = (name) => read(`scripts/packages/debian/${name}`)
@@ -44,10 +44,9 @@ export function readChangelog() {
 }
 
 /** The contents of the installed files, by path. */
-function installedFiles(binary, { date }) {
+function installedFiles(binary, architecture, { date }) {
   const service = (name) =>
     read(`systemd/${name}.service`).replaceAll('/usr/local/bin', `/${binaryDirectory}`)
-  const node = `node_modules/node-linux-${process.arch}`
   return {
     [`${binaryDirectory}/jangada`]: readFileSync(binary),
     'usr/lib/systemd/system/jangada.service': service('jangada'),
@@ -60,14 +59,14 @@ function installedFiles(binary, { date }) {
     'usr/share/doc/jangada/changelog.gz': gzip(readDebian('changelog')),
     'usr/share/doc/jangada/NEWS.gz': gzip(read('CHANGELOG.md')),
     'usr/share/doc/jangada/third-party-licenses.gz': gzip(
-      licenseText([node, ...binaryPackageDirectories()]),
+      licenseText([targetOf(architecture).nodePackage, ...binaryPackageDirectories(architecture)]),
     ),
     'usr/share/lintian/overrides/jangada': readDebian('lintian-overrides'),
   }
 }
 
 /** The files that describe the `installed` files to dpkg, by path. */
-function controlFiles(installed, changelog) {
+function controlFiles(installed, architecture, changelog) {
   const files = Object.entries(installed)
   const values = {
     VERSION: changelog.version,
@@ -102,13 +101,17 @@ function writeTree(tree, files, date) {
 }
 
 /** Writes the package of `binary`, which `buildBinary` has built, into `directory`. Resolves with its path. */
-export async function buildDeb(binary, directory) {
+export async function buildDeb(binary, directory, architecture = ownArchitecture) {
   const changelog = readChangelog()
   const output = path.join(directory, `jangada_${changelog.version}_${architecture}.deb`)
   const tree = mkdtempSync(path.join(tmpdir(), 'jangada-deb-'))
   try {
-    const installed = installedFiles(binary, changelog)
-    writeTree(tree, { ...installed, ...controlFiles(installed, changelog) }, changelog.date)
+    const installed = installedFiles(binary, architecture, changelog)
+    writeTree(
+      tree,
+      { ...installed, ...controlFiles(installed, architecture, changelog) },
+      changelog.date,
+    )
     // xz would save a quarter of the size, and take ten times as long.
     const args = ['--root-owner-group', '-Zgzip', '-z6', '--build', tree, output]
     const env = { SOURCE_DATE_EPOCH: String(changelog.date.getTime() / 1000) }

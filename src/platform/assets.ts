@@ -1,8 +1,8 @@
 /**
  * Files that are embedded in the binary:
  * - `cloud-config/…`, `grub/…`, `ipxe/…` and `systemd/…` from the repository
- * - `loaders/…` (Debian's iPXE, shim and GRUB)
- * - `static/…` (the documentation, and the dashboard's files for browsers)
+ * - `undionly.kpxe` (Debian's iPXE)
+ * - `static/…` (the documentation, the dashboard's files for browsers, and Debian's shim and GRUB)
  * - `koffi.node` (the native part of koffi)
  *
  * A process that runs from a checkout reads the original files.
@@ -14,14 +14,12 @@ import { assert } from '../base/assert.ts'
 
 /** Where Debian's package `ipxe` puts undionly.kpxe. */
 const ipxeDirectory = '/usr/lib/ipxe'
-/** Where `npm run setup` puts the signed loaders, relative to the checkout. */
-const signedLoadersDirectory = '.cache/loaders'
 
 /** True in `dist/jangada`, false when run from a checkout. */
 export const isBinary = (): boolean => sea.isSea()
 
 /**
- * The bytes of `name`, for example `loaders/undionly.kpxe`. In the binary they are a view of the executable
+ * The bytes of `name`, for example `grub/boot.cfg`. In the binary they are a view of the executable
  * itself and must not be written to. Throws when there is no such asset: our own code chooses the names, so a
  * missing asset is our bug.
  */
@@ -32,13 +30,9 @@ export function embeddedAsset(name: string): Uint8Array {
 
 function assetFile(name: string): string {
   if (name === 'koffi.node') return nativeKoffi()
-  const loader = /^loaders\/(.+)$/.exec(name)?.[1]
+  if (name === 'undionly.kpxe') return path.join(ipxeDirectory, name)
   const checkout = path.join(import.meta.dirname, '..', '..')
-  if (name.startsWith('static/')) return path.join(checkout, '.cache', name)
-  if (loader === undefined) return path.join(checkout, name)
-  return loader === 'undionly.kpxe'
-    ? path.join(ipxeDirectory, loader)
-    : path.join(checkout, signedLoadersDirectory, loader)
+  return path.join(checkout, name.startsWith('static/') ? '.cache' : '', name)
 }
 
 /** The path of `koffi.node`. npm installs only the koffi package for this computer's CPU architecture. */

@@ -3,7 +3,7 @@ import path from 'node:path'
 import { bringUpCluster, type ClusterOptions } from '../../rack/cluster.ts'
 import { binaryFile } from '../../rack/demo/scripts.ts'
 import { onInterrupt } from '../../rack/processes/interrupt.ts'
-import { rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
+import { rackDown, type RackOptions, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { runOrThrow } from '../../rack/processes/processes.ts'
 import type { Rack } from '../../rack/rack.ts'
 import type { RackDependencies } from '../../rack/until.ts'
@@ -15,8 +15,8 @@ let rackCount = 0
 
 export interface BenchRackOptions extends ClusterOptions {
   readonly hosts: number
-  /** The number of blank machines (virtual machines without an operating system). They are switched off at first. */
-  readonly blanks?: number
+  /** The blank machines (virtual machines without an operating system). They are switched off at first. */
+  readonly blanks?: RackOptions['blanks']
   /** The path of a binary to use instead of the one that was just built. */
   readonly binary?: string
 }

@@ -84,8 +84,9 @@ t.test('a test runs each non-jangada command in inline code', async (t) => {
   t.comment(`${inline.length} in the text, ${distinct(inline)} distinct: ${counts.join(', ')}`)
 })
 
-t.test('test/long/docs.ts runs each long story', async (t) => {
-  const source = readFileSync(`${repository}/test/long/docs.ts`, 'utf8')
+t.test('a long test runs each long story', async (t) => {
+  const read = (name: string) => readFileSync(`${repository}/test/long/${name}.ts`, 'utf8')
+  const source = read('docs') + read('boot/arm64')
   const storiesRun = [...source.matchAll(/longStories\.(\w+)/g)].map(([, name]) => name)
   t.same(
     Object.keys(longStories).filter((name) => !storiesRun.includes(name)),

@@ -141,6 +141,16 @@ const blankMachine: readonly Story[] = [
 
 const hashOf = (file: string) => ({ HASH: `$(sha256sum ${file} | cut -c 1-64)` })
 
+/** `npm run test:long -- arm64` builds these files, and runs the story. */
+const arm64: readonly Story[] = [
+  {
+    page: 'docs/arm64.md',
+    prepare: `mkdir -p release; ln -s "$PWD"/dist/jangada*-arm64* release
+      (cd release; sha256sum jangada-arm64 >SHA256SUMS)`,
+    replace: hashOf('release/jangada-image-arm64.tar.zst'),
+  },
+]
+
 const images: readonly Story[] = [
   {
     page: 'docs/system-image.md',
@@ -367,5 +377,6 @@ export const longStories = {
   installation,
   blankMachine,
   images,
+  arm64,
   postgresql,
 }

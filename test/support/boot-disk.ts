@@ -67,8 +67,8 @@ export async function prepareLoaders(directory: string): Promise<string> {
   const packages = path.join(directory, 'packages')
   const loaders = path.join(directory, 'loaders')
   mkdirSync(loaders, { recursive: true })
-  unpackPackages(loaderPackages, packages)
-  await buildLoaders(loaders, packages, readFileSync('grub/find-disk.cfg', 'utf8'))
+  unpackPackages(loaderPackages('amd64'), packages)
+  await buildLoaders(loaders, packages, readFileSync('grub/find-disk.cfg', 'utf8'), 'amd64')
   return loaders
 }
 

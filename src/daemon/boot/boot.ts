@@ -132,7 +132,7 @@ export async function openBootService(
     isUnusedNonce: options.isUnusedNonce,
     assets,
     binary,
-    loaders: readBootLoaders(),
+    loaders: await readBootLoaders(),
     templates: readScriptTemplates(),
     httpPort: config.ports.plain,
     onBootStep: recordAndCount(timeline, metrics),

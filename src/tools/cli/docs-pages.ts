@@ -66,6 +66,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'Keep the system image current',
       'Security updates, newer kernels and firmware',
     ),
+    page('arm64', 'Add arm64 machines', 'Boot and run two architectures in one cluster'),
     page('boot-disks', 'Use disks', 'Let netbooted machines keep their state, vote and boot alone'),
     page('boot-problems', 'Troubleshoot a boot', 'Find out why a machine does not join'),
     page(

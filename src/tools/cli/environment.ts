@@ -2,6 +2,7 @@
  * The input, output, files, time and nodes that the commands use. `src/main.ts` provides them; tests provide
  * only a part.
  */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { ResultFile } from '../../base/units/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
@@ -186,6 +187,8 @@ export interface NewCluster {
 }
 
 export interface ImageBuildOptions {
+  /** The default is that of this machine. */
+  readonly architecture: Architecture | undefined
   readonly output: string
   /** Debian packages with firmware files. */
   readonly firmware: readonly string[]

@@ -1,7 +1,9 @@
 /** Downloads Debian packages without installing them. */
 import path from 'node:path'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import { makeDirectories, namesIn, readText, writeText } from '../../platform/files/file-tree.ts'
+import { ownArchitecture } from '../../platform/version.ts'
 import { runTool } from './run-tool.ts'
 
 export interface Apt {
@@ -18,7 +20,11 @@ export interface Apt {
  * Fetches the lists of packages. `sources` has the format of sources.list(5). apt keeps its state in `directory`, so
  * this machine's does not change. Rejects with `JGD_COMMAND_FAILED`.
  */
-export async function openApt(directory: string, sources: readonly string[]): Promise<Apt> {
+export async function openApt(
+  directory: string,
+  sources: readonly string[],
+  architecture: Architecture = ownArchitecture(),
+): Promise<Apt> {
   const [archives, lists] = [path.join(directory, 'archives'), path.join(directory, 'state/lists')]
   for (const name of ['state/lists/partial', 'cache/archives/partial', 'archives']) {
     await makeDirectories(path.join(directory, name))
@@ -32,7 +38,8 @@ export async function openApt(directory: string, sources: readonly string[]): Pr
     'Dir::State::status=/dev/null',
     `Dir::Cache=${directory}/cache`,
     'APT::Sandbox::User=root',
-    'APT::Architecture=amd64',
+    `APT::Architecture=${architecture}`,
+    `APT::Architectures=${architecture}`,
     'Acquire::Retries=5',
     'Acquire::Languages=none',
   ].flatMap((setting) => ['-o', setting])

@@ -5,6 +5,7 @@
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import { imageFormat } from '../../base/machines/image-manifest.ts'
 import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
 import { writeTarZstd } from '../../platform/files/archive.ts'
@@ -17,6 +18,7 @@ import {
   writeText,
 } from '../../platform/files/file-tree.ts'
 import { withPartialFile } from '../../platform/files/partial-file.ts'
+import { ownArchitecture } from '../../platform/version.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { machineSources, sourceLines } from './apt-sources.ts'
 import { StepCache } from './cache.ts'
@@ -27,6 +29,7 @@ import {
   buildInitramfs,
   initramfsCompression,
   initramfsEntries,
+  type InitramfsSources,
 } from './initramfs.ts'
 import { kernelRelease } from './kernel.ts'
 import { buildLoaders } from './loaders.ts'
@@ -35,6 +38,7 @@ import type { DebianPackage } from './packages.ts'
 import * as recipe from './recipe.ts'
 import { buildRoot, rootEntries, squashOptions } from './root.ts'
 import type { ReadAsset } from './root.ts'
+import { runTool } from './run-tool.ts'
 
 export const defaultCacheDirectory = '/var/cache/jangada-build'
 
@@ -53,6 +57,8 @@ export const neededPrograms: Readonly<Record<string, string>> = {
 }
 
 export interface BuildOptions {
+  /** If it is not that of this machine, the installation scripts of Debian's packages run in an emulator. */
+  readonly architecture: Architecture
   /**
    * The `.tar.zst` archive to write. An existing archive is replaced only when the new one is complete. Its
    * SHA-256 goes into a file beside it, with `.sha256` added to the name.
@@ -94,12 +100,14 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
   const cache = new StepCache(options.cacheDirectory, options.clock, options.onProgress)
   const packages = await packagesStep(cache, options)
   const firmware = await firmwareStep(cache, options)
-  const shared = { packages: packages.directory, firmware: firmware.directory }
+  const { architecture } = options
+  const shared = { architecture, packages: packages.directory, firmware: firmware.directory }
   const sharedInputs = [
     recipe.recipeVersion,
     packages.key,
     firmware.key,
     recipe.initramfsDrivers,
+    recipe.systemOnChipDrivers,
     recipe.rootImageOnlyDrivers,
   ]
   const findDiskConfig = options.readAsset('grub/find-disk.cfg')
@@ -108,7 +116,12 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
     'preparing the loaders for disks',
     [recipe.recipeVersion, packages.key, findDiskConfig],
     (directory) =>
-      buildLoaders(directory, path.join(packages.directory, 'loaders'), findDiskConfig),
+      buildLoaders(
+        directory,
+        path.join(packages.directory, 'loaders'),
+        findDiskConfig,
+        architecture,
+      ),
   )
   const entries = rootEntries(options.readAsset)
   const compressionOptions = options.quick === true ? squashOptions.quick : squashOptions.root
@@ -142,7 +155,11 @@ async function bootStep(
     shared,
     sharedInputs,
     root,
-  }: { shared: { packages: string; firmware: string }; sharedInputs: unknown; root: Step },
+  }: {
+    shared: Omit<InitramfsSources, 'entries' | 'compression'>
+    sharedInputs: unknown
+    root: Step
+  },
 ): Promise<Step> {
   const entries = [
     ...initramfsEntries(options.readAsset),
@@ -180,11 +197,11 @@ interface Step {
  */
 export async function packagesStep(
   cache: StepCache,
-  options: Pick<BuildOptions, 'cacheDirectory' | 'refresh' | 'kernel' | 'clock'>,
+  options: Pick<BuildOptions, 'architecture' | 'cacheDirectory' | 'refresh' | 'kernel' | 'clock'>,
 ): Promise<Step> {
-  await checkMachine()
+  const { architecture, kernel = recipe.defaultKernel(architecture), clock } = options
+  await checkMachine(architecture)
   const { codename, sources } = await machineSources(recipe.debianCodename)
-  const { kernel = recipe.defaultKernel, clock } = options
   await makeDirectories(options.cacheDirectory)
   // Debian's servers publish new versions of packages under the same addresses, so the cache does not notice
   // updates. Downloaded packages are kept until a refresh is requested. The time of the last refresh is stored and is
@@ -201,26 +218,27 @@ export async function packagesStep(
       recipe.rootPackages,
       kernel,
       recipe.busyboxPackage,
-      recipe.loaderPackages,
+      recipe.loaderPackages(architecture),
       await refreshedAt(options.cacheDirectory),
     ],
-    (directory, onStage) => installPackages(directory, { sources, kernel, clock, onStage }),
+    (directory, onStage) =>
+      installPackages(directory, { architecture, sources, kernel, clock, onStage }),
   )
 }
 
 /** Downloads firmware packages, or reuses an earlier result. */
 async function firmwareStep(
   cache: StepCache,
-  options: Pick<BuildOptions, 'cacheDirectory' | 'firmware'>,
+  options: Pick<BuildOptions, 'architecture' | 'cacheDirectory' | 'firmware'>,
 ): Promise<Step> {
   const names = options.firmware.toSorted()
   const { sources } = await machineSources(recipe.debianCodename)
-  const packages = [recipe.firmwarePackages, names, sourceLines(sources)]
+  const packages = [recipe.firmwarePackages(options.architecture), names, sourceLines(sources)]
   return cache.step(
     'firmware',
-    `downloading ${['microcode', 'firmware', ...names].join(', ')}`,
+    `downloading ${['firmware', ...names].join(', ')}`,
     [recipe.recipeVersion, packages, await refreshedAt(options.cacheDirectory)],
-    (directory) => downloadFirmware(directory, names, sources),
+    (directory) => downloadFirmware(directory, names, sources, options.architecture),
   )
 }
 
@@ -247,7 +265,7 @@ async function packStep(
     name: recipe.imageName,
     version: `${options.productVersion}+${parts.kernel}.${digest}`,
     kernel: parts.kernel,
-    architecture: 'amd64',
+    architecture: options.architecture,
     bootArguments: `${recipe.bootArguments} jangada.image_date=${parts.date}`,
     files,
   }
@@ -287,7 +305,7 @@ export async function writeArchive(
   await writeTarZstd(archive, files, signal)
 }
 
-async function checkMachine(): Promise<void> {
+async function checkMachine(architecture: Architecture): Promise<void> {
   if (process.platform !== 'linux') {
     throw new JangadaError('JGD_NEEDS_LINUX', 'a system image can only be built on Linux', {
       hint: 'build it on a Debian machine and import the file',
@@ -307,4 +325,11 @@ async function checkMachine(): Promise<void> {
       hint: `apt-get install ${missing.join(' ')}`,
     })
   }
+  if (architecture === ownArchitecture()) return
+  await runTool('arch-test', [architecture]).catch((cause: unknown) => {
+    throw new JangadaError('JGD_TOOL_MISSING', `this machine cannot run ${architecture} programs`, {
+      hint: 'apt-get install arch-test qemu-user-static binfmt-support',
+      cause,
+    })
+  })
 }

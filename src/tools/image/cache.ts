@@ -15,8 +15,8 @@ import {
 } from '../../platform/files/file-tree.ts'
 import type { Clock } from '../../ports/clock.ts'
 
-/** Each step keeps its current result and the previous one. */
-const resultsPerStepMax = 2
+/** Each step keeps its current result and the previous one, for two architectures. */
+const resultsPerStepMax = 4
 
 /**
  * Marks the name of an incomplete result. An incomplete result older than `partialMsMax` belongs to a build

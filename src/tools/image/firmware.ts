@@ -5,6 +5,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import {
   fileExists,
   makeDirectories,
@@ -23,25 +24,27 @@ const firmwareDirectory = 'usr/lib/firmware'
 
 /**
  * Fills three trees in `directory`: `all` with `firmwarePackages` and the packages `names`, `root` with what the root
- * image gets, and `microcode`. Rejects with `JGD_USAGE` when Debian has no such package.
+ * image gets, and for amd64 `microcode`. Rejects with `JGD_USAGE` when Debian has no such package.
  */
 export async function downloadFirmware(
   directory: string,
   names: readonly string[],
   sources: readonly AptSource[],
+  architecture: Architecture,
 ): Promise<void> {
   const [all, root] = [path.join(directory, 'all'), path.join(directory, 'root')]
   const work = path.join(directory, 'apt')
-  const apt = await openApt(work, sourceLines(sources, 'non-free-firmware'))
+  const apt = await openApt(work, sourceLines(sources, 'non-free-firmware'), architecture)
   await makeDirectories(root)
   const named = await apt.download(names)
   for (const deb of named) await runTool('dpkg-deb', ['-x', deb, root])
-  const debs = [...named, ...(await apt.download(firmwarePackages))]
+  const debs = [...named, ...(await apt.download(firmwarePackages(architecture)))]
   for (const deb of debs) await runTool('dpkg-deb', ['-x', deb, all])
   // The licences ask that their texts accompany the files.
   const licences = ['usr/share/doc', '-name', 'copyright', '-exec', 'cp', '--parents', '{}', root]
   await runTool('find', [...licences, ';'], { cwd: all })
-  await joinMicrocode(path.join(all, firmwareDirectory), path.join(directory, 'microcode'))
+  if (architecture === 'amd64')
+    await joinMicrocode(path.join(all, firmwareDirectory), path.join(directory, 'microcode'))
   await writeText(path.join(directory, packagesFile), await listPackageFiles(debs))
   await removeTree(work)
 }

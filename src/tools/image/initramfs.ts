@@ -4,6 +4,7 @@
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
 import path from 'node:path'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import { digestOfFile } from '../../platform/crypto/digest.ts'
 import {
   copyOneFile,
@@ -74,6 +75,7 @@ export const initramfsCompression = {
 } as const
 
 export interface InitramfsSources {
+  readonly architecture: Architecture
   /** The directory that `installPackages` filled. */
   readonly packages: string
   /** The directory that `downloadFirmware` filled. */
@@ -99,7 +101,7 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
     await copySingleModule(kernel, name, path.join(tree, `lib/${name}.ko`))
   }
   const drivers = path.join(directory, 'drivers')
-  const files = await initramfsModuleFiles(kernel)
+  const files = await initramfsModuleFiles(kernel, sources.architecture)
   await copyModules(kernel, path.join(drivers, 'usr'), files)
   const indexes = path.join('usr/lib/modules', kernel.release)
   await removePaths(
@@ -112,7 +114,8 @@ export async function buildInitramfs(directory: string, sources: InitramfsSource
   await removeTree(drivers)
   const image = path.join(directory, 'initrd.img')
   // The kernel reads the microcode before it can decompress anything.
-  await append(path.join(sources.firmware, 'microcode'), image, 'cat')
+  if (sources.architecture === 'amd64')
+    await append(path.join(sources.firmware, 'microcode'), image, 'cat')
   await append(tree, image, `zstd -q -${compression.level} -T0`)
   await removeTree(tree)
 }

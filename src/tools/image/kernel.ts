@@ -1,6 +1,7 @@
 /** Selects the kernel modules for the root image and for the initramfs. */
 import path from 'node:path'
 import { assert, assertPresent } from '../../base/assert.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import {
   copyOneFile,
   fileExists,
@@ -9,7 +10,7 @@ import {
   namesIn,
   readText,
 } from '../../platform/files/file-tree.ts'
-import { rootImageOnlyDrivers, initramfsDrivers } from './recipe.ts'
+import { initramfsDrivers, rootImageOnlyDrivers, systemOnChipDrivers } from './recipe.ts'
 import { runTool } from './run-tool.ts'
 
 /** The kernel release, as `uname -r` will report it. `tree` must contain exactly one unpacked kernel. */
@@ -82,8 +83,13 @@ export async function moduleFilesAt(
 }
 
 /** The modules in the initramfs, as `moduleFiles` returns them. They are left out of the root image. */
-export const initramfsModuleFiles = (kernel: KernelModules): Promise<readonly string[]> =>
-  moduleFilesAt(kernel, initramfsDrivers, rootImageOnlyDrivers)
+export function initramfsModuleFiles(
+  kernel: KernelModules,
+  architecture: Architecture,
+): Promise<readonly string[]> {
+  const more = architecture === 'arm64' ? systemOnChipDrivers : []
+  return moduleFilesAt(kernel, [...initramfsDrivers, ...more], rootImageOnlyDrivers)
+}
 
 /** Debian 13 compresses modules: `loop.ko.xz`. */
 const isModuleAt = (file: string, place: string): boolean => file.replace(/\.ko.*$/, '') === place

@@ -6,6 +6,8 @@
 import { open, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
+import { loaderArchitectures } from './recipe.ts'
 import { runTool } from './run-tool.ts'
 
 /** The first sector of partition 1. This partition contains GRUB's core image for BIOS. */
@@ -41,11 +43,16 @@ export async function buildLoaders(
   directory: string,
   packages: string,
   findDiskConfig: string,
+  architecture: Architecture,
 ): Promise<void> {
   const config = path.join(directory, 'find-disk.cfg')
   await writeFile(config, findDiskConfig)
-  await buildBiosLoader(directory, path.join(packages, 'usr/lib/grub/i386-pc'), config)
-  await buildEfiPartition(path.join(directory, 'esp.img'), packages, config)
+  await buildEfiPartition(path.join(directory, 'esp.img'), packages, config, architecture)
+  if (architecture === 'amd64')
+    return buildBiosLoader(directory, path.join(packages, 'usr/lib/grub/i386-pc'), config)
+  // There is no BIOS. The word GRUB in the first sector tells `settle-boot-disk` that the disk has its loaders.
+  await writeFile(path.join(directory, 'boot.img'), 'GRUB is in partition 2'.padEnd(440, '\0'))
+  await writeFile(path.join(directory, 'core.img'), '')
 }
 
 /** Does what `grub-install` does for a disk with GPT, except for copying to the disk. */
@@ -71,7 +78,13 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
   await writeFile(path.join(directory, 'boot.img'), bootBytes.subarray(0, 440))
 }
 
-async function buildEfiPartition(image: string, packages: string, config: string): Promise<void> {
+async function buildEfiPartition(
+  image: string,
+  packages: string,
+  config: string,
+  architecture: Architecture,
+): Promise<void> {
+  const { uefi, grub } = loaderArchitectures[architecture]
   const file = await open(image, 'w')
   await file.truncate(efiPartitionBytes)
   await file.close()
@@ -84,16 +97,13 @@ async function buildEfiPartition(image: string, packages: string, config: string
   await runTool('mmd', ['-i', image, '::EFI', '::EFI/BOOT', '::EFI/debian'], options)
   const copies = [
     // Firmware tries this fallback path on every disk, so no boot entry is needed.
-    [path.join(packages, 'usr/lib/shim/shimx64.efi.signed'), 'EFI/BOOT/BOOTX64.EFI'],
-    [path.join(packages, 'usr/lib/shim/mmx64.efi.signed'), 'EFI/BOOT/mmx64.efi'],
-    [
-      path.join(packages, 'usr/lib/grub/x86_64-efi-signed/grubx64.efi.signed'),
-      'EFI/BOOT/grubx64.efi',
-    ],
+    [`usr/lib/shim/shim${uefi}.efi.signed`, `EFI/BOOT/BOOT${uefi.toUpperCase()}.EFI`],
+    [`usr/lib/shim/mm${uefi}.efi.signed`, `EFI/BOOT/mm${uefi}.efi`],
+    [`usr/lib/grub/${grub}-efi-signed/grub${uefi}.efi.signed`, `EFI/BOOT/grub${uefi}.efi`],
     // Debian's signed GRUB looks for its configuration here.
-    [config, 'EFI/debian/grub.cfg'],
+    [path.resolve(config), 'EFI/debian/grub.cfg'],
   ] as const
   for (const [from, to] of copies) {
-    await runTool('mcopy', ['-i', image, from, `::${to}`], options)
+    await runTool('mcopy', ['-i', image, path.resolve(packages, from), `::${to}`], options)
   }
 }

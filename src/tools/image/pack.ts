@@ -5,6 +5,7 @@
 import path from 'node:path'
 import { concat, toLatin1 } from '../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import {
   imageFormat,
   type ImageManifest,
@@ -39,11 +40,15 @@ export async function packImage(
     ['initrd.img', options.initramfs],
     ...options.files.map((file) => [path.basename(file), file] as const),
   ])
-  const kernel = kernelVersionOf(await readHead(options.kernel))
+  const kernel = identifyKernel(await readHead(options.kernel))
   if (kernel === undefined) {
-    throw new JangadaError('JGD_IMAGE_FORMAT', `${options.kernel} is not a Linux kernel for x86`, {
-      hint: 'use the file that the system itself boots, often called vmlinuz or bzImage',
-    })
+    throw new JangadaError(
+      'JGD_IMAGE_FORMAT',
+      `${options.kernel} is not a Linux kernel for x86 or arm64`,
+      {
+        hint: 'use the file that the system itself boots, often called vmlinuz or bzImage',
+      },
+    )
   }
   const files: { name: string; sha256: string; size: number }[] = []
   for (const [name, file] of paths) {
@@ -61,8 +66,8 @@ export async function packImage(
     format: imageFormat,
     name: options.name,
     version: digest,
-    kernel,
-    architecture: 'amd64',
+    kernel: kernel.version,
+    architecture: kernel.architecture,
     bootArguments: options.kernelArguments,
     joins: false,
     files,
@@ -94,12 +99,19 @@ async function readHead(file: string): Promise<Uint8Array> {
 }
 
 /**
- * The version in the header of a kernel for x86, as `uname -r` prints it. Undefined for any other file. Source:
- * https://docs.kernel.org/arch/x86/boot.html
+ * Reads the header of a kernel. Only one for x86 has its version there, as `uname -r` prints it. One for arm64 must be
+ * a program for UEFI, because GRUB starts no other. Undefined for any other file. Sources:
+ * https://docs.kernel.org/arch/x86/boot.html, https://docs.kernel.org/arch/arm64/booting.html
  */
-export function kernelVersionOf(head: Uint8Array): string | undefined {
-  if (head.length < 0x210 || toLatin1(head.subarray(0x202, 0x206)) !== 'HdrS') return undefined
-  const start = 0x200 + ((head[0x20e] ?? 0) | ((head[0x20f] ?? 0) << 8))
-  const text = toLatin1(head.subarray(start, start + 128))
-  return /^[\w.+~-]+/.exec(text)?.[0] ?? 'unknown'
+export function identifyKernel(
+  head: Uint8Array,
+): { readonly architecture: Architecture; readonly version: string } | undefined {
+  const textAt = (start: number, length: number): string =>
+    toLatin1(head.subarray(start, start + length))
+  const numberAt = (start: number): number => (head[start] ?? 0) | ((head[start + 1] ?? 0) << 8)
+  if (textAt(0, 2) === 'MZ' && textAt(numberAt(0x3c), 6) === 'PE\0\0\x64\xaa')
+    return { architecture: 'arm64', version: 'unknown' }
+  if (head.length < 0x210 || textAt(0x202, 4) !== 'HdrS') return undefined
+  const version = /^[\w.+~-]+/.exec(textAt(0x200 + numberAt(0x20e), 128))?.[0] ?? 'unknown'
+  return { architecture: 'amd64', version }
 }

@@ -4,6 +4,7 @@
  */
 import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import {
   fileExists,
   namesIn,
@@ -69,6 +70,7 @@ export const readArchiveDate = (directory: string): Promise<string> =>
   readText(path.join(directory, dateFile))
 
 export interface PackageOptions {
+  readonly architecture: Architecture
   readonly sources: readonly AptSource[]
   /** As apt names it, such as `linux-image-amd64/trixie-backports`. */
   readonly kernel: string
@@ -93,6 +95,7 @@ export async function installPackages(directory: string, options: PackageOptions
     sourcesList: list,
     args: [
       '--variant=essential',
+      `--architectures=${options.architecture}`,
       ...excludedPaths.map((excluded) => `--dpkgopt=path-exclude=${excluded}`),
       // An interrupted build starts again from scratch, so dpkg does not need to fsync.
       '--dpkgopt=force-unsafe-io',
@@ -110,23 +113,23 @@ export async function installPackages(directory: string, options: PackageOptions
 
 /** Resolves with the lines for `readPackages`. */
 async function unpackPackages(directory: string, options: PackageOptions): Promise<string> {
-  const { sources, kernel } = options
+  const { sources, kernel, architecture } = options
   // apt takes a package from the backports only if it is asked to.
   const backports = sources
-    .filter(({ suite }) => suite === debianCodename && kernel !== defaultKernel)
+    .filter(({ suite }) => suite === debianCodename && kernel !== defaultKernel(architecture))
     .map((source) => ({ ...source, suite: `${debianCodename}-backports` }))
   const work = path.join(directory, 'apt')
-  const apt = await openApt(work, sourceLines([...sources, ...backports]))
+  const apt = await openApt(work, sourceLines([...sources, ...backports]), architecture)
   const parts = {
     kernel: await downloadKernel(apt, [kernel]),
     busybox: await apt.download([busyboxPackage]),
-    loaders: await apt.download(loaderPackages),
+    loaders: await apt.download(loaderPackages(architecture)),
   }
   for (const [part, debs] of Object.entries(parts))
     for (const deb of debs) await unpack(deb, path.join(directory, part))
   if (!(await fileExists(path.join(directory, 'kernel/lib/modules'))))
     throw new JangadaError('JGD_USAGE', `the package ${kernel} contains no kernel`, {
-      hint: `name a package such as ${defaultKernel}/${debianCodename}-backports`,
+      hint: `name a package such as ${defaultKernel(architecture)}/${debianCodename}-backports`,
     })
   const { tree, release } = await unpackedKernel(directory)
   await indexModules(tree, release)

@@ -1,4 +1,5 @@
 /** The contents of the system image, as data only. `build.ts` builds the image. */
+import type { Architecture } from '../../base/machines/architecture.ts'
 
 /**
  * Increase this when a change in the build code alters the result of the same recipe, so that cached results are not
@@ -53,13 +54,15 @@ export const rootPackages = [
  * The kernel for physical machines. Debian's cloud kernel lacks the drivers for their hardware. The package is unpacked
  * but not installed, because its scripts would build another initramfs.
  */
-export const defaultKernel = 'linux-image-amd64'
+export const defaultKernel = (architecture: Architecture): string => `linux-image-${architecture}`
 export const busyboxPackage = 'busybox-static'
 
-/** The microcode, and the firmware of wired network cards. The image gets only the files that its drivers request. */
-export const firmwarePackages = [
-  'amd64-microcode',
-  'intel-microcode',
+/**
+ * The microcode, and the firmware of wired network cards. The image gets only the files that its drivers request. Arm
+ * processors get their fixes with the board's firmware.
+ */
+export const firmwarePackages = (architecture: Architecture): readonly string[] => [
+  ...(architecture === 'amd64' ? ['amd64-microcode', 'intel-microcode'] : []),
   'firmware-bnx2',
   'firmware-bnx2x',
   'firmware-intel-misc',
@@ -75,12 +78,18 @@ export const microcodeFiles = { 'AuthenticAMD.bin': 'amd-ucode', 'GenuineIntel.b
  * The boot loaders for a machine's own disk: shim and GRUB for UEFI, signed by Microsoft and Debian, and GRUB for
  * BIOS. The packages are unpacked but not installed.
  */
-export const loaderPackages = [
+export const loaderPackages = (architecture: Architecture): readonly string[] => [
   'shim-signed',
-  'shim-helpers-amd64-signed',
-  'grub-efi-amd64-signed',
-  'grub-pc-bin',
+  `shim-helpers-${architecture}-signed`,
+  `grub-efi-${architecture}-signed`,
+  ...(architecture === 'amd64' ? ['grub-pc-bin'] : []),
 ]
+
+/** How the paths in these packages name an architecture: as UEFI does, and as GRUB does. */
+export const loaderArchitectures = {
+  amd64: { uefi: 'x64', grub: 'x86_64' },
+  arm64: { uefi: 'aa64', grub: 'arm64' },
+} as const
 
 /**
  * Kernel arguments that the image needs on every machine. UEFI machines find the initramfs by the name that the boot
@@ -103,9 +112,11 @@ export const removedFromRoot = [
   'usr/share/i18n',
   'usr/share/perl5/Debian',
   'usr/lib/x86_64-linux-gnu/gconv',
+  'usr/lib/aarch64-linux-gnu/gconv',
   'usr/bin/perl',
   'usr/bin/perl5.40.1',
   'usr/lib/x86_64-linux-gnu/perl-base',
+  'usr/lib/aarch64-linux-gnu/perl-base',
   // udev's hardware database, with human-readable device names. Drivers are found without it.
   'usr/lib/udev/hwdb.d',
   'usr/lib/udev/hwdb.bin',
@@ -238,6 +249,12 @@ export const initramfsDrivers = [
   'drivers/net/xen-netfront',
   'drivers/virtio',
 ]
+
+/** More of `initramfsDrivers` for arm64. A network card that is part of a system on a chip waits for these drivers. */
+export const systemOnChipDrivers = [
+  ...['clk', 'gpio', 'i2c/busses', 'mailbox', 'mfd', 'nvmem', 'phy', 'pinctrl', 'pmdomain'],
+  ...['regulator', 'reset', 'soc', 'usb/dwc2', 'usb/dwc3'],
+].map((folder) => `drivers/${folder}`)
 
 /**
  * Drivers for storage network adapters, which are excluded from `initramfsDrivers` and are only in the root image.

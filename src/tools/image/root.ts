@@ -1,5 +1,6 @@
 /** Builds the root image: Debian's packages, the kernel's modules, and the files of a Jangada host. */
 import path from 'node:path'
+import type { Architecture } from '../../base/machines/architecture.ts'
 import {
   copyOneFile,
   makeDirectories,
@@ -117,6 +118,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
 const hosts = '127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n'
 
 export interface RootSources {
+  readonly architecture: Architecture
   /** The directory that `installPackages` filled. */
   readonly packages: string
   /** The directory that `downloadFirmware` filled. */
@@ -141,7 +143,7 @@ export async function buildRoot(directory: string, sources: RootSources): Promis
   await addModules(root, path.join(packages, 'kernel'))
   await runTool('cp', ['-a', `${firmware}/.`, root])
   const kernel = await unpackedKernel(packages)
-  const drivers = await initramfsModuleFiles(kernel)
+  const drivers = await initramfsModuleFiles(kernel, sources.architecture)
   await removePaths(root, [
     ...drivers.map((file) => path.join('usr/lib/modules', kernel.release, file)),
     ...(await bootFirmware(firmware, kernel, drivers)),

@@ -84,7 +84,7 @@ export async function benchBoot(
     const settings = ['dhcp=full', `range=${range.first}-${range.last}`]
     await retryJangada(rack, 'n1', 'boot', 'subnet', 'set', subnet, ...settings)
     const files = await prepareFiles(rack)
-    const loader = readBootLoaders().get(loaderName) ?? new Uint8Array()
+    const loader = (await readBootLoaders()).get(loaderName) ?? new Uint8Array()
     const loaderFile = path.join(rack.spec.stateDir, loaderName)
     await writeFile(loaderFile, loader)
     await startDebianServers(rack, debianHost, [loaderFile, files.path])

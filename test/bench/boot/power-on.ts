@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- power-on`: powers on a blank machine (one without an operating system). It measures the time until
- * the machine is ready, and the bytes that the machine receives meanwhile. Each boot gets a new cluster. `--baseline`
+ * `npm run bench -- power-on`: powers on a blank machine with UEFI. It measures the time until the machine is ready,
+ * the bytes that it receives meanwhile, and the frames until its kernel starts. Each boot gets a new cluster. `--baseline`
  * selects another build to compare with. The two builds take turns on identical simulated test clusters (racks), so
  * both have the same virtual hardware and the same network.
  */
@@ -23,7 +23,9 @@ import { until } from '../../../rack/until.ts'
 import { type Figure, median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 
-const goals = { timeRatio: 0.6, megabytes: 195 }
+const goals = { megabytes: 195 }
+/** Beside 5597a1c23, whose image has Debian 12 and no microcode. */
+const ratioGoals: Partial<Record<keyof Boot, number>> = { seconds: 1.1, frames: 0.5 }
 const logFile = path.join(import.meta.dirname, '../../../.cache/bench-image.log')
 const blankMachine = 'b1'
 const wait = { timeoutMs: 600_000, pollMs: 250 }
@@ -50,6 +52,8 @@ interface Boot {
   /** Unlike `seconds`, this leaves out the time in which QEMU waits for a processor. */
   readonly processorSeconds: number
   readonly megabytes: number
+  /** Frames in both directions, until the kernel starts. */
+  readonly frames: number
   /** A machine can be ready before its container engine. It starts units only after this time. */
   readonly engineSeconds: number
 }
@@ -58,6 +62,7 @@ const measures = [
   { key: 'seconds', name: 'power-on to ready', unit: 's' },
   { key: 'processorSeconds', name: 'processor time of QEMU', unit: 's' },
   { key: 'megabytes', name: 'received by the machine', unit: 'MB' },
+  { key: 'frames', name: 'frames until the kernel starts', unit: '' },
   { key: 'engineSeconds', name: 'power-on until the engine answers', unit: 's' },
 ] as const
 
@@ -73,7 +78,12 @@ export async function benchPowerOn(
     baseline === undefined ? undefined : findBuild('baseline', path.resolve(baseline, 'dist'))
   for (let run = 1; run <= runs; run += 1) {
     for (const build of other === undefined ? [own] : [other, own]) {
-      const options = { hosts: 3, blanks: 1, bootLink: 'eth0', binary: build.binary }
+      const options = {
+        hosts: 3,
+        blanks: [{ firmware: 'uefi' as const }],
+        bootLink: 'eth0',
+        binary: build.binary,
+      }
       const boot = await withRack(options, async (rack) => {
         await prepareBootFiles(rack, build.image)
         return measureBoot(rack)
@@ -121,6 +131,12 @@ async function measureBoot(rack: Rack): Promise<Boot> {
   const elapsedSeconds = () => (rack.clock.monotonicMs() - startedMs) / 1000
   await rack.powerOnBlank(blankMachine)
   const errorDetails = () => tail(serialLog(rack.spec, blankMachine), 20)
+  await until(
+    rack.clock,
+    { what: 'the kernel starts', errorDetails, ...wait },
+    async () => (await errorDetails()).includes('jangada-boot:') || undefined,
+  )
+  const { rx, tx } = await portCounters(rack)
   await until(rack.clock, { what: `${blankMachine} is ready`, errorDetails, ...wait }, async () => {
     const { machines } = await statusOf(rack, 'n1')
     return machines.find(({ name, status }) => status === 'ready' && !hosts.includes(name))
@@ -128,7 +144,8 @@ async function measureBoot(rack: Rack): Promise<Boot> {
   const atReady = {
     seconds: elapsedSeconds(),
     processorSeconds: await qemuProcessorSeconds(rack),
-    megabytes: (await receivedBytes(rack)) / 1e6,
+    megabytes: (await portCounters(rack)).tx.bytes / 1e6,
+    frames: rx.packets + tx.packets,
   }
   await until(
     rack.clock,
@@ -148,14 +165,14 @@ async function qemuProcessorSeconds(rack: Rack): Promise<number> {
   return (Number(user) + Number(system)) / ticksPerSecond
 }
 
-/**
- * The bytes that the switch has sent to the machine in this boot. Each power-on creates a new switch port.
- */
-async function receivedBytes(rack: Rack): Promise<number> {
+type Counters = Record<'rx' | 'tx', { readonly bytes: number; readonly packets: number }>
+
+/** The traffic of this boot: each power-on creates a new switch port. `tx` is what the machine has received. */
+async function portCounters(rack: Rack): Promise<Counters> {
   const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blankMachine)]
   const output = await runOrThrow([...inNetwork(rack.spec.switch.pid), ...show])
-  const [port] = JSON.parse(output) as { stats64: { tx: { bytes: number } } }[]
-  return assertPresent(port, 'the port of the machine').stats64.tx.bytes
+  const [port] = JSON.parse(output) as { stats64: Counters }[]
+  return assertPresent(port, 'the port of the machine').stats64
 }
 
 function figuresOf(own: Build, baseline: Build | undefined): Figure[] {
@@ -168,7 +185,7 @@ function figuresOf(own: Build, baseline: Build | undefined): Figure[] {
     if (baseline === undefined) return [ours]
     const theirs = figureOf(baseline, Infinity)
     const samples = ours.samples.map((value, run) => value / (theirs.samples[run] ?? NaN))
-    const goal = key === 'seconds' ? goals.timeRatio : Infinity
+    const goal = ratioGoals[key] ?? Infinity
     const ratio = { name: `${name}: ratio`, value: median(samples), goal, samples }
     return [ours, theirs, { ...ratio, unit: 'x' }]
   })

@@ -145,6 +145,24 @@ t.test('UEFI PXE on x64, architecture 7 or 9, gets shim', (t) => {
   t.end()
 })
 
+t.test('arm64 gets shim from UEFI, and GRUB itself from U-Boot', (t) => {
+  const fileFor = (vendorClass: string, type: number, undiVersion: number, isIpxe = false) => {
+    const client = [
+      [option.vendorClass, utf8(vendorClass)],
+      [option.clientArchitecture, new Uint8Array([0, type])],
+      [option.clientInterface, new Uint8Array([1, undiVersion, 0])],
+      ...(isIpxe ? [[option.userClass, utf8('iPXE')] as const] : []),
+    ] as const
+    return readReply(decisionFor({ type: 'discover', client })).file
+  }
+  t.equal(fileFor('PXEClient:Arch:00011:UNDI:003000', 11, 3), 'shimaa64.efi')
+  t.match(fileFor('HTTPClient:Arch:00019:UNDI:003000', 19, 3), /^http:.*\/shimaa64.efi$/)
+  t.equal(fileFor('U-Boot.armv8', 22, 0), 'grubaa64.efi')
+  t.equal(fileFor('PXEClient:Arch:0000b:UNDI:003000', 11, 0), 'grubaa64.efi')
+  t.match(fileFor('PXEClient:Arch:00011:UNDI:003010', 11, 3, true), /script.ipxe.*&arch=arm64$/)
+  t.end()
+})
+
 t.test('UEFI HTTP gets an absolute URL as the last option, terminated by a NUL', (t) => {
   const offer = readReply(decisionFor({ type: 'discover', client: ovmfHttp }))
   t.equal(offer.text(option.vendorClass), 'HTTPClient')
@@ -211,7 +229,7 @@ t.test('an operating system or a phone gets an address and no boot file', (t) =>
 })
 
 t.test('firmware gets no reply if there is no boot loader for its architecture', (t) => {
-  for (const architecture of [11, 31]) {
+  for (const architecture of [10, 31]) {
     const client = biosRom.map(([code, value]) =>
       code === option.clientArchitecture
         ? ([code, new Uint8Array([0, architecture])] as const)

@@ -73,7 +73,12 @@ function run(program: string, ...args: readonly string[]): string {
 async function prepareFiles(directory: string): Promise<void> {
   const clock = systemClock()
   const cache = new StepCache(defaultCacheDirectory, clock, () => undefined)
-  const step = { cacheDirectory: defaultCacheDirectory, refresh: false, clock }
+  const step = {
+    architecture: 'amd64' as const,
+    cacheDirectory: defaultCacheDirectory,
+    refresh: false,
+    clock,
+  }
   const packages = (await packagesStep(cache, step)).directory
   const kernel = path.join(packages, 'kernel')
   const release = await kernelRelease(kernel)

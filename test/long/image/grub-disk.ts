@@ -133,7 +133,7 @@ t.test(
     await once(node, 'listening')
     const { port } = node.address() as AddressInfo
     const files = {
-      ...Object.fromEntries(readBootLoaders()),
+      ...Object.fromEntries(await readBootLoaders()),
       'grub/grub.cfg': renderGrubConfig(grub, port),
     }
     const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
@@ -164,7 +164,7 @@ t.test(
     const config = renderGrubConfig(readScriptTemplates().grub, port)
       .replace('sleep 10', 'sleep 1')
       .replace('then reboot; fi', 'then echo "test: the machine restarts"; fi')
-    const files = { ...Object.fromEntries(readBootLoaders()), 'grub/grub.cfg': config }
+    const files = { ...Object.fromEntries(await readBootLoaders()), 'grub/grub.cfg': config }
     const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
     t.same(await bootAndReadLines(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
       'test: a x',

@@ -43,6 +43,7 @@ export async function debianDisk(
   const clock = systemClock()
   const cache = new StepCache(defaultCacheDirectory, clock, onProgress)
   const packages = await packagesStep(cache, {
+    architecture: 'amd64',
     cacheDirectory: defaultCacheDirectory,
     refresh: false,
     clock,

@@ -186,7 +186,7 @@ const bootd = createBootd({
     },
   },
   binary: files.find(({ name }) => name === 'jangada') ?? emptyFile,
-  loaders: readBootLoaders(),
+  loaders: await readBootLoaders(),
   templates: templatesWithShortPause(),
   httpPort,
   onBootStep: (mac, step, atMs) => writeLine({ mac, atMs, ...step }),

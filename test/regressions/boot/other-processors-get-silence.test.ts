@@ -39,13 +39,12 @@ async function makeLink(t: Test) {
 }
 
 const unsupported: readonly (readonly [string, Options])[] = [
-  ['uefi-arm64', onType(biosRom, 11)],
-  ['uefi-arm64', onType(ovmfHttp, 19)],
-  ['uefi-arm64', onType(ipxe, 11)],
+  ['uefi-arm32', onType(biosRom, 10)],
+  ['uefi-arm32', onType(ovmfHttp, 18)],
   ['uefi-ia32', onType(biosRom, 6)],
   ['uefi-ia32', onType(ipxe, 6)],
   ['uefi-riscv64', onType(biosRom, 27)],
-  ['u-boot-arm64', onType([[option.vendorClass, utf8('U-Boot.armv8')]], 22)],
+  ['u-boot-arm32', onType([[option.vendorClass, utf8('U-Boot.armv7')]], 21)],
   // `RPi4` or `RPi5`, the revision, the end of the MAC address, and the serial number.
   ['raspberry-pi', withUuid('525069341131c000001234562fe8f0e4')],
   ['raspberry-pi', withUuid('525069357041d000001234562fe8f0e4')],

@@ -41,6 +41,7 @@ t.test('a step runs once for the same inputs, and only a complete result is reus
   await run({ a: 3 }, 'never written')
   t.same(partials(), [], 'the partial result is removed once it is hours old')
 
-  const kept = [second, third].map((step) => path.basename(step.directory)).toSorted()
+  const later = [await run({ a: 4 }, 'four'), await run({ a: 5 }, 'five')]
+  const kept = [second, third, ...later].map((step) => path.basename(step.directory)).toSorted()
   t.same(readdirSync(directory).toSorted(), kept, 'the least recently used result was removed')
 })

@@ -7,7 +7,7 @@ import { Assets } from '../../../src/node/assets/assets.ts'
 import { readTarZstd } from '../../../src/platform/files/archive.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { openFile, removeTree } from '../../../src/platform/files/file-tree.ts'
-import { kernelVersionOf, packImage, type PackOptions } from '../../../src/tools/image/pack.ts'
+import { identifyKernel, packImage, type PackOptions } from '../../../src/tools/image/pack.ts'
 import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
@@ -16,14 +16,27 @@ function kernel(version: string): Buffer {
   const bytes = Buffer.alloc(0x400)
   bytes.write('HdrS', 0x202)
   bytes.writeUInt16LE(0x100, 0x20e)
-  bytes.write(`${version} (builder@host) #1 SMP\0`, 0x300)
+  bytes.write(version + ' (builder@host) #1 SMP\0', 0x300)
   return bytes
 }
 
-t.test('the version of a kernel is in its header', (t) => {
-  t.equal(kernelVersionOf(kernel('6.1.0-59-amd64')), '6.1.0-59-amd64')
-  t.equal(kernelVersionOf(Buffer.alloc(0x400)), undefined)
-  t.equal(kernelVersionOf(Buffer.from('HdrS')), undefined)
+/** Builds the header of a program for UEFI, for the processor with this number. */
+function uefiProgram(machine: number): Buffer {
+  const bytes = Buffer.alloc(0x400)
+  bytes.write('MZ')
+  bytes.writeUInt32LE(0x40, 0x3c)
+  bytes.write('PE', 0x40)
+  bytes.writeUInt16LE(machine, 0x44)
+  return bytes
+}
+
+t.test('the architecture and the version of a kernel are in its header', (t) => {
+  const version = '6.1.0-59-amd64'
+  t.same(identifyKernel(kernel(version)), { architecture: 'amd64', version })
+  t.equal(identifyKernel(uefiProgram(0xaa64))?.architecture, 'arm64')
+  t.equal(identifyKernel(uefiProgram(0x5064)), undefined, 'RISC-V')
+  t.equal(identifyKernel(Buffer.alloc(0x400)), undefined)
+  t.equal(identifyKernel(Buffer.from('HdrS')), undefined)
   t.end()
 })
 

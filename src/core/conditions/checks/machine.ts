@@ -55,7 +55,8 @@ function* checkEngine({ engine }: Inspection): Generator<Finding> {
 }
 
 function* checkKernel(inspection: Inspection): Generator<Finding> {
-  const next = "boot the distribution's standard kernel: apt install linux-image-amd64"
+  const next =
+    "boot the distribution's standard kernel: apt install linux-image-$(dpkg --print-architecture)"
   for (const option of inspection.missingKernelOptions) {
     const [severity, result] =
       withoutPackage[option === 'WIREGUARD' ? 'wireguard-tools' : 'nftables']

@@ -42,7 +42,8 @@ const temporaryCodes = ['JGD_NO_QUORUM', 'JGD_NOT_LEADER', 'JGD_OUTCOME_UNKNOWN'
 export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'gets no boot loader for its platform',
-    cause: 'Jangada boots only x86-64 processors, with BIOS or 64-bit UEFI',
+    cause:
+      'Jangada boots only x86-64 processors with BIOS or 64-bit UEFI, and arm64 with UEFI or U-Boot',
     remedy:
       'on such a processor, change the boot mode in the firmware; otherwise switch off its network boot',
     matches: (stage) => stage.kind === 'unsupported',

@@ -43,7 +43,7 @@ export function classifyClient(options: Options): DhcpClient {
   if (platform === undefined) return { kind: 'os' }
   const vendorClass = fromUtf8(options.get(option.vendorClass) ?? new Uint8Array())
   if (vendorClass.startsWith('HTTPClient')) return { kind: 'uefi-http', platform }
-  // U-Boot says `PXEClient` only in a later request, which looks like that of UEFI.
+  // U-Boot says `PXEClient` only in a later request.
   const isFirmware = vendorClass.startsWith('PXEClient') || platform.startsWith('u-boot')
   return isFirmware ? { kind: 'pxe', platform } : { kind: 'os' }
 }
@@ -66,6 +66,8 @@ function platformOf(options: Options): Platform | undefined {
   // The boot loader of a Raspberry Pi 4 or 5 claims to be a BIOS, but its UUID begins with the model.
   const model = String.fromCharCode(...(options.get(option.clientMachineId)?.subarray(1, 5) ?? []))
   if (type === 0 && /^RPi\d$/.test(model)) return 'raspberry-pi'
+  // U-Boot claims to be UEFI when it asks for a loader, but its network interface has the version 0.
+  if (type === 11 && options.get(option.clientInterface)?.[1] === 0) return 'u-boot-arm64'
   const [name] = Object.entries(architectureTypes).find(([, types]) => types.includes(type)) ?? []
   return (name as Platform | undefined) ?? `type-${type}`
 }

@@ -30,6 +30,7 @@ export const option = {
   userClass: 77,
   relayAgent: 82,
   clientArchitecture: 93,
+  clientInterface: 94,
   clientMachineId: 97,
   ipxe: 175,
   end: 255,

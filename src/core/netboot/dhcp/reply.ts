@@ -104,7 +104,11 @@ export function bootResponse(
       if (client.platform !== undefined && view.loaders[client.platform] === undefined)
         return 'no-loader'
       const uuid = uuidFromOption97(packet.options.get(option.clientMachineId))
-      const query = `mac=${packet.mac}${uuid === undefined ? '' : `&uuid=${formatUuid(uuid)}`}`
+      const query = [
+        `mac=${packet.mac}`,
+        ...(uuid === undefined ? [] : [`uuid=${formatUuid(uuid)}`]),
+        ...(client.platform === 'uefi-arm64' ? ['arch=arm64'] : []),
+      ].join('&')
       const isProxy = link.mode === 'proxy'
       return {
         file: `${base}script.ipxe?${query}`,

@@ -34,10 +34,15 @@ export type AssetName = string
 export type Loaders = Readonly<Partial<Record<Platform, AssetName>>>
 
 /**
- * BIOS gets Debian's iPXE. UEFI on x64 gets Debian's shim, which starts Debian's GRUB. Firmware does not say whether
- * Secure Boot is on, so all machines with UEFI get the signed loaders.
+ * BIOS gets Debian's iPXE. UEFI gets Debian's shim, which starts Debian's GRUB. Firmware does not say whether Secure
+ * Boot is on, so all machines with UEFI get the signed loaders. Under U-Boot 2023.01, shim cannot download GRUB.
  */
-export const debianLoaders: Loaders = { bios: 'undionly.kpxe', 'uefi-x64': 'shimx64.efi' }
+export const debianLoaders: Loaders = {
+  bios: 'undionly.kpxe',
+  'uefi-x64': 'shimx64.efi',
+  'uefi-arm64': 'shimaa64.efi',
+  'u-boot-arm64': 'grubaa64.efi',
+}
 
 /** The profile for machines that no other profile matches. Its settings are also the defaults of all others. */
 export const defaultProfileName = 'default'

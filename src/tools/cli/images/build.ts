@@ -1,3 +1,4 @@
+import { architectures, parseArchitecture } from '../../../base/machines/architecture.ts'
 import { absolutePathOf, defineCommand } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { completes, text, repeatableText } from '../options.ts'
@@ -16,7 +17,8 @@ export const build = defineCommand({
           default: defaultFile,
           ...text(`File to write (default ${defaultFile})`),
         },
-        kernel: text('Debian package of the kernel (default linux-image-amd64)'),
+        arch: { choices: architectures, ...text('Architecture (default: that of this machine)') },
+        kernel: text('Debian package of the kernel (default linux-image-ARCH)'),
         firmware: repeatableText('Debian package with more firmware; repeatable'),
         cache: { ...text('Directory for the build cache'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
@@ -27,6 +29,7 @@ export const build = defineCommand({
   handler: async (args) => {
     const { environment, output, kernel, firmware = [], refresh = false } = args
     const image = await environment.imageBuild({
+      architecture: parseArchitecture(args.arch ?? ''),
       output,
       kernel,
       firmware,
