@@ -67,6 +67,18 @@ t.test('the list of volumes shows the age of each copy', async (t) => {
   t.match(shown, /first copy +n3 .*\d.* old +n4 +none yet/)
 })
 
+t.test('the page of a machine shows the age of its system image, if it runs one', async (t) => {
+  const node = await clusterFor(t)
+  const imageDate = new Date(clock.wallMs() - 100 * 86_400_000).toISOString().slice(0, 10)
+  node.store.put(machine(idOf(5), 'n5', { imageDate }))
+  const reader = withToken(await createTokenText(node, 'read'))
+  const pageOf = async (name: string, client = reader): Promise<string> =>
+    (await open(node, `/machine?name=${name}`, client)).text
+  t.match(await pageOf('n5'), /system image(<[^>]*>)+10[01] d/)
+  t.notMatch(await pageOf('n4'), 'system image')
+  t.notMatch(await pageOf('n5', anonymous), imageDate)
+})
+
 t.test('the dashboard shows each scope only what the API would return to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
