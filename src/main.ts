@@ -186,15 +186,11 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
       const { importIntoStateDirectory } = await import('./daemon/boot/boot.ts')
       return importIntoStateDirectory(stateDirectory, chunks, sha256, name)
     },
-    openBinary: async (file) => {
+    digestOfFile: async (file) => {
       const { digestOfFile } = await import('./platform/crypto/digest.ts')
-      const { readProgramInfo } = await import('./daemon/upgrade/program.ts')
-      const { sha256 } = await digestOfFile(file).catch((error: unknown) => {
+      return digestOfFile(file).catch((error: unknown) => {
         throw unreadableFileError(file, error)
       })
-      const readVersion = async (): Promise<string> =>
-        (await readProgramInfo(path.resolve(file))).version
-      return { sha256, readVersion }
     },
     readImageManifest: async (file) =>
       (await import('./tools/image/read-manifest.ts')).readImageManifest(file),

@@ -128,8 +128,11 @@ async function makeEntry(buildDirectory) {
   // Only the pinned Node is sure to read TypeScript.
   const list = `require('./src/tools/cli/quick-commands.ts').quickCommands.keys().toArray().join()`
   const quickCommands = await runOrThrow(pinnedNode, ['--no-warnings', '-p', list], { cwd: root })
+  const features = readFileSync(inRoot('src/core/records/features.ts'), 'utf8')
+  const [, featureLevel] = /binaryFeatureLevel = (\d+)/.exec(features)
   const entry = readFileSync(inRoot('scripts/lib/entry.cjs'), 'utf8')
-    .replace('JANGADA_VERSION', JSON.stringify(version).slice(1, -1))
+    .replaceAll('JANGADA_VERSION', JSON.stringify(version).slice(1, -1))
+    .replace('FEATURE_LEVEL', featureLevel)
     .replace('QUICK_COMMANDS', quickCommands.trim())
   writeFileSync(path.join(buildDirectory, 'entry.cjs'), entry)
 }

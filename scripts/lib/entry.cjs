@@ -3,10 +3,13 @@
  * commands other than `--version`, because compiling its megabytes takes as long as the rest of a
  * start.
  *
- * The build inserts the version and the names of the quick commands. The code cache is valid only for the V8 flags
+ * The build inserts the version, the feature level and the names of the quick commands. The code cache is valid only for the V8 flags
  * that it was made with (`v8Flags`). A rejected code cache only costs time.
  */
 'use strict'
+
+// A machine of another architecture cannot run the binary, and reads this line instead (src/base/machines/binaries.ts):
+// @(#)jangada JANGADA_VERSION feature level FEATURE_LEVEL
 
 const bundles = new Map()
 

@@ -304,7 +304,7 @@ export class RunningNode {
       builds: engine.builds,
       staticFiles: embeddedStaticFiles(),
       dashboard: { loadRenderer, stopSignal: this.#stopController.signal },
-      importImage: imageImport(core, context.machineId, images),
+      ...imageImport(core, context.machineId, images),
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
     await this.#openListeners(await this.#api, {

@@ -119,7 +119,7 @@ export interface ProcessOptions {
   /** The binary that a boot node serves to the machines that it boots. Undefined on other machines. */
   readonly bootBinary: Uint8Array | undefined
   /** Present on a machine that can be upgraded. */
-  readonly program: ProgramManager | undefined
+  readonly program: (ProgramManager & { readonly version: string | undefined }) | undefined
   /** Present on a machine whose system image can be upgraded. */
   readonly system: SimulatedSystem | undefined
   readonly power: Power
@@ -558,7 +558,7 @@ export class SimulatedProcess {
         ...(system && { rootImage: system.rootImage, imageId: system.imageId }),
         ...(this.#options.imageDate !== undefined && { imageDate: this.#options.imageDate }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
-        version,
+        version: this.#options.program?.version ?? version,
         architecture: this.#options.architecture,
         featureLevel,
       },
@@ -593,7 +593,7 @@ export class SimulatedProcess {
       clusterId: files.clusterId,
       machineId: files.machineId,
       machineName: machine.name,
-      version,
+      version: this.#options.program?.version ?? version,
       store: core.store,
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
       crypto,
@@ -619,7 +619,7 @@ export class SimulatedProcess {
       preparePowerOff: this.#power.prepare,
       askBmc: this.#bmcs.ask,
       ...(this.#options.program && { program: this.#options.program }),
-      ...(images && { importImage: (...args) => images.import(...args) }),
+      ...(images && { importImage: (...args) => images.import(...args), bootFiles: images }),
     })
   }
 

@@ -1,7 +1,9 @@
 /** System images in a format that needs no decompression, because decompression would not be deterministic. */
 import { createHash } from 'node:crypto'
 import { concat, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
+import type { Architecture } from '../../src/base/machines/architecture.ts'
 import type { ImageManifest } from '../../src/base/machines/image-manifest.ts'
+import { binaryFeatureLevel } from '../../src/core/records/features.ts'
 import type { NodeBinary } from '../../src/node/assets/image-copies.ts'
 import type { ArchiveEntry, Unpack } from '../../src/ports/files/archive.ts'
 
@@ -19,13 +21,14 @@ export interface FakeSystemImage {
 export function fakeSystemImage(
   files: Readonly<Record<string, Uint8Array>>,
   name = 'jangada',
+  architecture: Architecture = 'amd64',
 ): FakeSystemImage {
   const manifest: ImageManifest = {
     format: 1,
     name,
     version: `version-${files['root.squashfs']?.[0] ?? 0}`,
     kernel: '6.1',
-    architecture: 'amd64',
+    architecture,
     bootArguments: '',
     files: Object.entries(files).map(([file, bytes]) => ({
       name: file,
@@ -53,6 +56,18 @@ export const unpackPlain: Unpack = async function* (source): AsyncGenerator<Arch
 async function* singleChunk(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes
 }
+
+/** The parts of a binary that identify it: `e_machine` of its ELF header, and the line of `entry.cjs`. */
+export const fakeBinary = (
+  architecture: Architecture,
+  version: string,
+  featureLevel = binaryFeatureLevel,
+): Uint8Array =>
+  concat([
+    utf8('\x7fELF'.padEnd(18, '\0')),
+    Uint8Array.of({ amd64: 62, arm64: 183 }[architecture], 0),
+    utf8(`// @(#)jangada ${version} feature level ${featureLevel}\n`),
+  ])
 
 export const nodeBinary = (bytes: Uint8Array): NodeBinary => ({
   sha256: sha256Of(bytes),

@@ -63,6 +63,17 @@ const digest = /^[0-9a-f]{64}$/
 
 /** Whether the name is safe as a file name and in a URL. `none` is reserved: in a profile it means "no image". */
 export const isImageName = (text: string): boolean => plainName.test(text) && text !== 'none'
+
+/**
+ * The name under which the cluster stores an image for an architecture: `NAME` for amd64, and `NAME-arm64`. `name` may
+ * be either of them, and may end in `.next` or `.previous`.
+ */
+export const imageNameFor = (name: string, architecture: Architecture): string =>
+  name.replace(
+    /(?:-arm64)*(\.next|\.previous|)$/,
+    architecture === 'amd64' ? '$1' : `-${architecture}$1`,
+  )
+
 export const isSha256 = (text: string): boolean => digest.test(text)
 
 /** Throws `JGD_IMAGE_FORMAT` unless `text` is a complete manifest of format 1. The error names the invalid field. */

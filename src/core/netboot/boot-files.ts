@@ -4,8 +4,8 @@ import type { BootFilesRecord } from '../records/schemas/boot.ts'
 import { nonceLifetimeSeconds } from './nonce.ts'
 
 /**
- * The maximum number of `jangada` binaries that a node copies from other boot nodes. An upgrade needs only one. The
- * limit is low because each binary is over 100 MB.
+ * The maximum number of `jangada` binaries that a node copies from other boot nodes. An upgrade needs one, or three
+ * in a mixed cluster. The limit is low because each binary is over 100 MB.
  */
 export const otherBinariesMax = 3
 
@@ -16,14 +16,15 @@ export const otherBinariesMax = 3
 export const keepUnusedMs = (nonceLifetimeSeconds + 60) * 1000
 
 /**
- * The files that this node should store: all files of the images, and then the binaries that are most common among the
- * other boot nodes. Each file occurs once. The list omits this node's own binary, whose digest is
- * `runningBinary`.
+ * The files that this node should store: all files of the images, the binaries that a mixed cluster stores, and then
+ * the binaries that are most common among the other boot nodes. Each file occurs once. The list omits this node's own
+ * binary, whose digest is `runningBinary`.
  */
 export function wantedFiles(
   images: readonly ImageManifest[],
   others: readonly BootFilesRecord[],
   runningBinary: string | undefined,
+  storedBinaries: readonly Omit<ImageFile, 'name'>[] = [],
 ): readonly ImageFile[] {
   const binaries = new Map<string, { readonly file: ImageFile; readonly nodes: number }>()
   for (const { binary } of others) {
@@ -34,7 +35,13 @@ export function wantedFiles(
   const mostCommon = [...binaries.values()]
     .toSorted((a, b) => b.nodes - a.nodes || (a.file.sha256 < b.file.sha256 ? -1 : 1))
     .slice(0, otherBinariesMax)
-  const files = [...images.flatMap((image) => image.files), ...mostCommon.map(({ file }) => file)]
+  const files = [
+    ...images.flatMap((image) => image.files),
+    ...storedBinaries.flatMap(({ sha256, size }) =>
+      sha256 === runningBinary ? [] : [{ name: 'jangada', sha256, size }],
+    ),
+    ...mostCommon.map(({ file }) => file),
+  ]
   return [...new Map(files.map((file) => [file.sha256, file])).values()]
 }
 

@@ -61,7 +61,7 @@ import {
   networkMemberSchema,
   overlaySubnetSchema,
 } from './schemas/overlay.ts'
-import { upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
+import { storedBinariesSchema, upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
 import { revisionSchema, serviceSchema, serviceStatusSchema } from './schemas/service.ts'
 import { volumeOperationSchema, volumeSetSchema, volumeStoreSchema } from './schemas/volume.ts'
 
@@ -223,6 +223,10 @@ export const systemImages = defineRecords<typeof systemImageSchema, [name: strin
 export const bootFiles = defineRecords<typeof bootFilesSchema, [machineId: string]>(
   'boot-files',
   bootFilesSchema,
+)
+export const storedBinaries = defineRecords<typeof storedBinariesSchema, [name: 'stored']>(
+  'binaries',
+  storedBinariesSchema,
 )
 export const upgrades = defineRecords<typeof upgradeSchema, [name: 'current']>(
   'upgrade',

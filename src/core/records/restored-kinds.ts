@@ -29,7 +29,8 @@ export const restoredKinds: Readonly<
   /** The old cluster's machines and keys. A new cluster must not write to its repositories, or switch its machines, unasked. */
   neither: [
     ...[k.machines, k.placements, k.leavingUnits, k.states, k.members, k.admissions, k.nonces],
-    ...[k.systemImages, k.bootFiles, k.caCertificate, k.sealedKeys, k.acmeOrders],
+    ...[k.systemImages, k.storedBinaries, k.bootFiles],
+    ...[k.caCertificate, k.sealedKeys, k.acmeOrders],
     ...[k.backupTargets, k.backupTasks, k.volumeOperations, k.volumeStores, k.bmcs],
   ],
 }

@@ -12,17 +12,20 @@
  */
 import { assertPresent } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
+import { architectures } from '../../base/machines/architecture.ts'
 import {
   type ImageIdentity,
   imageIdentityOf,
   imageIdOf,
   type ImageManifest,
+  imageNameFor,
   isImageName,
   matchesImage,
   rootImageOf,
 } from '../../base/machines/image-manifest.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { binaryFor } from './binaries.ts'
 
 export const versionKinds = ['current', 'next', 'previous'] as const
 export type VersionKind = (typeof versionKinds)[number]
@@ -46,6 +49,24 @@ export const isVersionName = (name: string): boolean =>
 export const isUpgradableName = (image: string): boolean =>
   versionKinds.every((kind) => isImageName(versionName(image, kind)))
 
+/**
+ * The name under which an import stores the image. So the name of a stored image always shows its architecture. Throws
+ * JGD_BAD_REQUEST if `name` belongs to another architecture.
+ */
+export function importedName({ architecture }: ImageManifest, name: string): string {
+  const stored = imageNameFor(name, architecture)
+  // An upgrade chooses its machines by the name, so the name of its new image must not change.
+  const getsSuffix = stored.length > name.length && !isVersionName(name)
+  if (isImageName(stored) && (stored === name || getsSuffix)) return stored
+  throw new JangadaError(
+    'JGD_BAD_REQUEST',
+    `an ${architecture} image cannot be stored as ${name}`,
+    {
+      hint: 'choose another --name: the names of arm64 images, and no others, end in -arm64',
+    },
+  )
+}
+
 /** Throws JGD_IMAGE_FORMAT if the image is not a Jangada system image. */
 export function toRelease(manifest: ImageManifest): Release {
   const sha256 = rootImageOf(manifest)
@@ -61,10 +82,12 @@ export function toRelease(manifest: ImageManifest): Release {
 }
 
 /** The fields that identify a release. */
-export type ReleaseIdentity = Pick<Release, 'sha256' | 'imageId'>
+export type ReleaseIdentity = Pick<Release, 'sha256' | 'imageId' | 'binaries'>
 
 export const isSameRelease = (a: ReleaseIdentity, b: ReleaseIdentity | undefined): boolean =>
-  a.sha256 === b?.sha256 && a.imageId === b.imageId
+  a.binaries !== undefined && b !== undefined
+    ? architectures.every((each) => binaryFor(a, each)?.sha256 === binaryFor(b, each)?.sha256)
+    : a.sha256 === b?.sha256 && a.imageId === b.imageId
 
 export const toImageIdentity = ({ sha256, imageId }: ReleaseIdentity): ImageIdentity => ({
   rootImage: sha256,

@@ -5,12 +5,15 @@
  * Voters come first, because they check everything that workers write, and an older voter might refuse what a newer
  * worker writes. In a rollback, voters come last for the same reason.
  */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { Release, UpgradedRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { binaryFor } from './binaries.ts'
 
 export interface UpgradeMachine {
   readonly id: string
   readonly name: string
+  readonly architecture: Architecture
   readonly status: 'ready' | 'off' | 'lost'
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
   /** The machine's Raft member is lagging, or does not respond to the leader. */
@@ -34,7 +37,7 @@ interface Progress extends Pick<UpgradeRecord, 'state' | 'machine' | 'isBack' | 
 }
 
 export interface UpgradeTarget extends Pick<UpgradeRecord, 'state' | 'absent'> {
-  readonly to: Pick<Release, 'sha256'>
+  readonly to: Pick<Release, 'sha256' | 'binaries'>
 }
 
 /**
@@ -44,9 +47,11 @@ export interface UpgradeTarget extends Pick<UpgradeRecord, 'state' | 'absent'> {
  */
 export function hasTargetBinary(
   { to, state, absent }: UpgradeTarget,
-  { id, bootId }: Pick<MachineRecord, 'id' | 'bootId'>,
+  { id, bootId, architecture }: Pick<MachineRecord, 'id' | 'bootId' | 'architecture'>,
   upgraded: UpgradedRecord | undefined,
 ): boolean {
+  // An upgrade may lack an architecture only if its machines have the version already (`machinesWithBinary`).
+  if (to.binaries !== undefined && binaryFor(to, architecture) === undefined) return true
   if (upgraded?.sha256 !== to.sha256) return false
   const hasRebooted = upgraded.bootId !== undefined && upgraded.bootId !== bootId
   return !hasRebooted || (state === 'done' && !absent.includes(id))

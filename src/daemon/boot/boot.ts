@@ -39,6 +39,7 @@ import { udpDatagrams } from '../../platform/sockets/datagrams.ts'
 import { newSha256 } from '../../platform/crypto/digest.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { localAddresses } from '../../platform/host/host.ts'
+import { ownArchitecture, version } from '../../platform/version.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import type { Link } from '../../ports/network/datagrams.ts'
@@ -106,6 +107,8 @@ export async function openBootService(
     enrolPort: config.ports.api,
     caPin: options.caPin,
     clusterId: options.clusterId,
+    architecture: ownArchitecture(),
+    version: version(),
     kernelArguments: config.kernelArguments,
   })
   const bindings = new StoreBindings({
@@ -265,17 +268,18 @@ export const workerMayNotBootOthers = (machineId: string): JangadaError =>
     { hint: `allow it to vote: jangada machine admit ${machineId} --voter` },
   )
 
-/** Imports system images through this machine, for the API. */
-export const imageImport =
-  (
-    core: ClusterCore,
-    machineId: string,
-    images: ImageCopies,
-  ): NonNullable<ApiContext['importImage']> =>
-  async (...args) => {
+/** Imports system images and binaries through this machine, for the API. */
+export const imageImport = (
+  core: ClusterCore,
+  machineId: string,
+  images: ImageCopies,
+): Pick<ApiContext, 'importImage' | 'bootFiles'> => ({
+  bootFiles: images,
+  importImage: async (...args) => {
     if (core.isThisMachineRestrictedWorker) throw workerMayNotBootOthers(machineId)
     return images.import(...args)
-  }
+  },
+})
 
 /**
  * Imports an image while the machine's node is not running; the node finds the image when it starts.

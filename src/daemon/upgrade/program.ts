@@ -13,6 +13,7 @@ import { verified } from '../../node/blobs/verify.ts'
 import { isBinary } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { digestOfFile, newSha256 } from '../../platform/crypto/digest.ts'
+import { ownArchitecture } from '../../platform/version.ts'
 import type {
   ProgramManager,
   ProgramFile,
@@ -43,6 +44,7 @@ export const installedProgram = (
   isBinary() ? new InstalledProgram({ ...options, file: process.execPath }) : undefined
 
 export class InstalledProgram implements ProgramManager {
+  readonly architecture = ownArchitecture()
   readonly #options: InstalledProgramOptions
   /** Digests, cached by path, inode and mtime, because computing a digest takes a quarter of a second. */
   readonly #digests = new Map<string, Promise<ProgramFile>>()
@@ -161,7 +163,7 @@ export async function startRollbackWatchdog(file: string, stateDirectory: string
  * Runs a binary to check that it works on this machine, and returns its version and feature level. Rejects with
  * JGD_COMMAND_FAILED.
  */
-export async function readProgramInfo(file: string): Promise<ProgramInfo> {
+async function readProgramInfo(file: string): Promise<ProgramInfo> {
   const output = await runCommand(file, ['release-info'], { timeoutMs: infoTimeoutMs })
   try {
     const { version, featureLevel } = JSON.parse(output) as Partial<ProgramInfo>

@@ -38,6 +38,7 @@ import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
 import type { LeaderAutoscalers } from '../leader/autoscalers/leader-calls.ts'
+import type { BootFileStore } from '../upgrade/binary-upload.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
@@ -164,6 +165,8 @@ export interface ApiContext {
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: ProgramManager
+  /** Stores the binaries of a mixed cluster. Absent only in tests. */
+  readonly bootFiles?: BootFileStore
   /** The static files served to browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles
   /** Absent in the simulation. `stopSignal` aborts when the node stops. */

@@ -3,6 +3,7 @@
  * upgrades.
  */
 import * as Type from 'typebox'
+import { architectures } from '../../base/machines/architecture.ts'
 import { upgradeSchema } from '../../core/records/schemas/upgrade.ts'
 import { auditEntrySchema } from '../audit/audit-entry.ts'
 import { enrolResponseSchema } from '../enrol/messages.ts'
@@ -259,11 +260,12 @@ const releaseSchema = namedSchema(
   'Release',
   'A `jangada` binary, or a system image.',
   fieldsOf(upgradeSchema.properties.to, {
-    sha256: 'The digest of the binary, or of the root image in a system image.',
+    sha256: 'The digest of the first binary, or of the root image in a system image.',
     imageId: 'The id of a system image. It covers all files and the kernel arguments.',
     size: 'In bytes.',
     version: 'The version of the binary or image.',
     featureLevel: 'The highest feature level that the binary knows. 0 for a system image.',
+    binaries: 'The binary for each architecture. Absent for a system image.',
   }),
 )
 
@@ -271,6 +273,7 @@ const upgradeMachineSchema = namedSchema('UpgradeMachine', 'A machine in an upgr
   ...machine,
   role: oneOf(['leader', 'voter', 'standby', 'worker']),
   status: oneOf(['ready', 'off', 'lost']),
+  architecture: oneOf(architectures, 'The architecture of its processor.'),
   version: string('The version that the machine runs now.'),
   isUpgraded: boolean('The machine runs the new release.'),
   isCurrent: boolean('The upgrade is currently at this machine.'),

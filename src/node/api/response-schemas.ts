@@ -4,6 +4,7 @@
  */
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'
+import { architectures } from '../../base/machines/architecture.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
 import { clusterSettingsSchema } from '../../core/records/schemas/cluster.ts'
 import { eventSchema } from '../../core/records/schemas/event.ts'
@@ -808,6 +809,7 @@ export const imageRowSchema = namedSchema('ImageRow', 'A system image that machi
   name: string('The name by which profiles refer to the image.'),
   version: string('The version of the image.'),
   kernel: string('The version of its kernel.'),
+  architecture: oneOf(architectures, 'The architecture of the machines that boot it.'),
   sha256: string('The digest of the archive that it was imported from.'),
   bytes: integer('The size of its files.'),
   nodes: list(

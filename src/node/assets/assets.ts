@@ -14,6 +14,7 @@ import {
   parseImageManifest,
 } from '../../base/machines/image-manifest.ts'
 import type { ImageManifest } from '../../base/machines/image-manifest.ts'
+import { importedName } from '../../core/upgrade/image-versions.ts'
 import type { ArchiveEntry, Unpack } from '../../ports/files/archive.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import { type Disk, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
@@ -78,7 +79,8 @@ export class Assets {
 
   /**
    * Imports the image that `archive` contains, if the archive's SHA-256 is `sha256` and every file matches
-   * the manifest. `name` replaces the name in the manifest. An image of the same name is replaced; its files stay
+   * the manifest. `name` replaces the name in the manifest, and `importedName` adds the architecture.
+   * An image of the same name is replaced; its files stay
    * until they are removed separately, so that machines that are booting from it can finish.
    *
    * Throws `JGD_DIGEST_MISMATCH` or `JGD_IMAGE_FORMAT` for a wrong or broken archive, `JGD_TOO_MANY` beyond
@@ -204,7 +206,7 @@ export class Assets {
         throw new JangadaError('JGD_IMAGE_FORMAT', 'the archive does not start with manifest.json')
       }
       const packed = parseImageManifest(await readText(first.value))
-      const manifest = { ...packed, name: name ?? packed.name }
+      const manifest = { ...packed, name: importedName(packed, name ?? packed.name) }
       await this.#requireBelowImageLimit(manifest.name)
       await this.files.requireSpace(manifest.files.reduce((sum, { size }) => sum + size, 0))
       for (const file of manifest.files) {

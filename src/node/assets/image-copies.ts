@@ -2,7 +2,8 @@
  * Keeps the cluster's system images on the nodes that boot machines. The record of an image lists its files by digest.
  * Each boot node copies the files that it lacks from other nodes, one at a time, and lists the files that it has in its
  * own record. A boot node also copies the `jangada` binaries of the other boot nodes. A machine that got its boot
- * script from another node can then continue its downloads here, even while the nodes run different versions.
+ * script from another node can then continue its downloads here, even while the nodes run different versions. In a mixed
+ * cluster, it also copies the stored binaries of all architectures.
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -14,8 +15,9 @@ import {
   type UnusedFile,
   wantedFiles,
 } from '../../core/netboot/boot-files.ts'
-import { bootFiles, systemImages } from '../../core/records/keyspace.ts'
+import { bootFiles, storedBinaries, systemImages } from '../../core/records/keyspace.ts'
 import type { BootFilesRecord, SystemImageRecord } from '../../core/records/schemas/boot.ts'
+import type { StoredBinariesRecord } from '../../core/records/schemas/upgrade.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
@@ -41,7 +43,7 @@ export interface FileWithDigest extends FileContent {
   readonly sha256: string
 }
 
-/** The program that a boot node runs. Every machine that boots from that node runs the same program. */
+/** The program that a boot node runs. Every machine of its architecture that boots from it runs the same program. */
 export interface NodeBinary extends FileWithDigest {
   /**
    * Returns a zstd-compressed copy of the binary with the digest `sha256`: this node's own, or another node's that is
@@ -72,6 +74,7 @@ export class ImageCopies {
   readonly #options: ImageCopiesOptions
   readonly #images: RecordView<SystemImageRecord, [string]>
   readonly #nodes: RecordView<BootFilesRecord, [string]>
+  readonly #binaries: RecordView<StoredBinariesRecord, ['stored']>
   readonly #syncTask = new CoalescedTask(() => this.#sync())
   #retryTimer: Timer | undefined
   /** Undefined while this node does not follow the records. */
@@ -92,17 +95,18 @@ export class ImageCopies {
     const request = (): void => this.#syncTask.request()
     this.#images = new RecordView(systemImages, request)
     this.#nodes = new RecordView(bootFiles, request)
-    const open = (sha256: string, offset: number) => this.#open(sha256, offset)
+    this.#binaries = new RecordView(storedBinaries, request)
+    const open = (sha256: string, offset: number) => this.openFile(sha256, offset)
     options.transfers.serve('boot-file', { open, sharesBandwidth: true })
   }
 
   /**
-   * Announces the images that are on this node's disk. They may have been imported while the node was down. Never
+   * Announces the files that are on this node's disk. They may have been imported while the node was down. Never
    * rejects.
    */
   async start(): Promise<void> {
     try {
-      if ((await this.#options.assets.images()).length > 0) this.#follow()
+      if ((await this.#options.assets.files.list()).length > 0) this.#follow()
     } catch (error) {
       this.#options.log.warn('cannot read the system images', { cause: describeError(error) })
     }
@@ -155,7 +159,18 @@ export class ImageCopies {
     return image
   }
 
-  async #open(sha256: string, start: number): Promise<AsyncIterable<Uint8Array> | undefined> {
+  /**
+   * Stores a file, and offers it to the boot nodes. The file is deleted later unless a record names it. Rejects like
+   * `BlobFiles.receive`.
+   */
+  async storeFile(chunks: AsyncIterable<Uint8Array>, file: Omit<ImageFile, 'name'>): Promise<void> {
+    await this.#options.assets.files.receive(chunks, file)
+    this.#follow()
+    this.#syncTask.request()
+  }
+
+  /** The bytes from `start` on. Undefined if this node does not have the file. */
+  async openFile(sha256: string, start: number): Promise<AsyncIterable<Uint8Array> | undefined> {
     const binary = this.#binary
     const { assets } = this.#options
     if (binary?.sha256 !== sha256) {
@@ -174,12 +189,15 @@ export class ImageCopies {
     const shared = { store, clock, log, signal }
     void follow({ ...shared, range: systemImages.range, copy: this.#images })
     void follow({ ...shared, range: bootFiles.range, copy: this.#nodes })
+    void follow({ ...shared, range: storedBinaries.range, copy: this.#binaries })
   }
 
   async #sync(): Promise<void> {
     const { signal, clock } = this.#options
     // The views are empty until their first listing. Do not mistake that for the deletion of all images.
-    const isListed = this.#images.revision !== undefined && this.#nodes.revision !== undefined
+    const isListed = [this.#images, this.#nodes, this.#binaries].every(
+      ({ revision }) => revision !== undefined,
+    )
     if (!isListed || this.#following === undefined || signal.aborted) return
     this.#retryTimer?.cancel()
     let isComplete = false
@@ -248,7 +266,11 @@ export class ImageCopies {
     const manifests = this.#publishedImages().map(({ manifest }) => manifest)
     if (this.#binary === undefined) return wantedFiles(manifests, [], undefined)
     const others = this.#nodes.values.filter(({ machine }) => machine !== machineId)
-    return wantedFiles(manifests, others, this.#binary.sha256)
+    return wantedFiles(manifests, others, this.#binary.sha256, this.#storedBinaries())
+  }
+
+  #storedBinaries(): StoredBinariesRecord['binaries'] {
+    return this.#binaries.get('stored')?.value.binaries ?? []
   }
 
   #publishedImages(): readonly StoredImage[] {
@@ -332,7 +354,11 @@ export class ImageCopies {
   async #removeUnusedFiles(): Promise<void> {
     const { assets, clock } = this.#options
     const images = await assets.images()
-    const files = [...images.flatMap(({ manifest }) => manifest.files), ...this.#wantedFiles()]
+    const files = [
+      ...images.flatMap(({ manifest }) => manifest.files),
+      ...this.#wantedFiles(),
+      ...this.#storedBinaries(),
+    ]
     const used = new Set(files.map(({ sha256 }) => sha256))
     const nowMs = clock.monotonicMs()
     const { toDelete, stillUnused } = partitionUnusedFiles(

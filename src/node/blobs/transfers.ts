@@ -92,6 +92,11 @@ export class Transfers {
     })
   }
 
+  /** The bytes of one of this node's files, from `offset` on. Undefined if it does not have the file. */
+  async openOwn({ kind, sha256 }: FileId, offset: number): ReturnType<FileSource['open']> {
+    return this.#served.get(kind)?.open(sha256, offset)
+  }
+
   methods(): CallMethods {
     return {
       calls: new Map(),
@@ -176,7 +181,7 @@ export class Transfers {
     sha256,
     offset,
   }: ReturnType<typeof checkRead>): AsyncGenerator<Uint8Array> {
-    const chunks = await this.#served.get(kind)?.open(sha256, offset)
+    const chunks = await this.openOwn({ kind, sha256 }, offset)
     if (chunks === undefined) throw notFoundError({ kind, sha256 })
     yield* chunks
   }

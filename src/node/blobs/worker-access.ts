@@ -36,7 +36,8 @@ export async function mayWorkerRead(
     case 'binary': {
       const upgrade = await readLocalRecord(store, upgrades, 'current')
       const { to, from, missedBinary } = upgrade?.value ?? {}
-      return [to, from, missedBinary?.to].some((release) => release?.sha256 === sha256)
+      const binaries = [to, from, missedBinary?.to].flatMap((release) => release?.binaries ?? [])
+      return binaries.some((binary) => binary.sha256 === sha256)
     }
     default:
       return assertNever(kind)

@@ -2,6 +2,7 @@
  * The interfaces through which a boot node (`bootd.ts`) reads facts about the cluster, and reads and writes DHCP
  * bindings (the IP address of each network card).
  */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import type { Mac, Uuid } from '../../core/netboot/hardware.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
@@ -73,13 +74,14 @@ export interface BootingMachine {
   readonly uuid: Uuid | undefined
   /** Undefined when the machine has not sent it. */
   readonly serial: string | undefined
+  readonly architecture: Architecture
 }
 
 /** Facts about the cluster, from local state. */
 export interface BootCluster {
   /**
-   * Returns the machine's boot settings. `needsSerial` is true if a different profile might
-   * apply once the machine reports its serial number.
+   * Returns the machine's boot settings, with the name of the image for its architecture. `needsSerial` is true
+   * if a different profile might apply once the machine reports its serial number.
    */
   profileFor(machine: BootingMachine): Promise<Profile & { readonly needsSerial: boolean }>
   /** How many drives the machine tries when it cannot boot over the network. See `countBootDrives`. */
@@ -93,7 +95,11 @@ export interface BootCluster {
   readonly clusterId: string
   /** The addresses at which nodes of this cluster serve DHCP. */
   bootNodeAddresses(): readonly Ipv4[]
-  /** Whether a boot node runs the `jangada` binary with this digest. */
+  /** The architecture of this node. */
+  readonly architecture: Architecture
+  /** The digest of the cluster's `jangada` binary for another architecture, in the version of this node. */
+  storedBinary(architecture: Architecture): string | undefined
+  /** Whether a boot node runs the `jangada` binary with this digest, or the cluster stores it. */
   isBootNodeBinary(sha256: string): boolean
   /** The addresses of the other nodes that boot machines on this subnet and have all these files. */
   otherBootNodes(subnet: Subnet, files: readonly string[]): readonly Ipv4[]

@@ -1,6 +1,8 @@
 /** Decides what a machine does when it asks a boot node for its script. `http.ts` renders the decision for the loader. */
 import { assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
+import type { Architecture } from '../../base/machines/architecture.ts'
+import { binaryFileName } from '../../base/machines/binaries.ts'
 import {
   type ImageFile,
   type imageFileNames,
@@ -81,7 +83,7 @@ export async function decideBoot(
   /** When this node last sent the machine to its own disk, on the monotonic clock. */
   sentToDiskMs: number | undefined,
 ): Promise<BootDecision> {
-  const { mac, uuid, machine, address, drives } = request
+  const { mac, uuid, machine, drives, architecture } = request
   // Another node may have bound the address a moment ago. This node learns of it with the next commit.
   if (machine === undefined)
     return wait('this node does not know yet which machine has this address', 'new-boot')
@@ -107,12 +109,8 @@ export async function decideBoot(
     return { kind: 'own-disk', reason: `the profile ${name} prefers the disk of this machine` }
   }
   const manifest = await readManifestIfComplete(options, imageName)
-  if (manifest === undefined) {
-    return wait(
-      `this node has no system image named "${imageName}": see "jangada boot image ls"`,
-      fallback,
-    )
-  }
+  if (manifest?.architecture !== architecture)
+    return wait(noImageReason(imageName, architecture), fallback)
   const server = `${formatIpv4(request.subnet.address)}:${options.httpPort}`
   if (manifest.joins === false) {
     options.boots.setOtherSystem(mac)
@@ -122,10 +120,12 @@ export async function decideBoot(
   if (options.boots.startsOtherSystem(mac)) {
     return wait('this machine has begun to start another system', 'new-boot')
   }
-  const image = bootFiles(options, manifest)
+  const binary = await findBinary(options, architecture)
+  if (typeof binary !== 'string') return wait(binary.reason, fallback)
+  const image = bootFiles(options, manifest, binary)
   const otherLinks = otherLinksOf(options, request.subnet, { image, profile })
   try {
-    const subject = { ...machine, uuid, address }
+    const subject = { ...machine, uuid, address: request.address }
     const nonce = await options.createNonce({ ...subject, mayChangeLink: otherLinks.length > 0 })
     const own = { mac, profile, server, image, nonce, otherLinks }
     return { kind: 'boot', script: bootScript(options, request.subnet, own) }
@@ -140,6 +140,25 @@ const wait = (reason: string, next: AfterWait = 'retry'): BootDecision => ({
   reason,
   next,
 })
+
+const noImageReason = (name: string, architecture: Architecture): string =>
+  `this node has no system image named "${name}": see "jangada boot image ls"` +
+  (architecture === 'amd64'
+    ? ''
+    : `, or run "jangada boot image import jangada-image-${architecture}.tar.zst --sha256 HASH"`)
+
+/** The digest of the binary for a machine, or why this node has none. */
+async function findBinary(
+  { cluster, binary, assets }: BootDecisionOptions,
+  architecture: Architecture,
+): Promise<string | { readonly reason: string }> {
+  if (architecture === cluster.architecture) return binary.sha256
+  const sha256 = cluster.storedBinary(architecture)
+  if (sha256 !== undefined && (await assets.stat(sha256)) !== undefined) return sha256
+  const problem = sha256 === undefined ? 'in its version' : 'yet. If this lasts'
+  const command = `jangada cluster upgrade ${binaryFileName(architecture)} --yes`
+  return { reason: `this node has no binary for ${architecture} ${problem}: run "${command}"` }
+}
 
 const digestsOf = ({ kernel, initramfs, root, binary }: BootFiles): readonly string[] =>
   [kernel, initramfs, root, binary].map(({ sha256 }) => sha256)
@@ -206,10 +225,14 @@ const kernelFiles = (
   bootArguments: manifest.bootArguments,
 })
 
-const bootFiles = ({ binary }: BootDecisionOptions, manifest: ImageManifest): BootFiles => ({
+const bootFiles = (
+  { binary }: BootDecisionOptions,
+  manifest: ImageManifest,
+  sha256: string,
+): BootFiles => ({
   ...kernelFiles(manifest),
   id: imageIdOf(manifest),
   root: fileNamed(manifest, 'root.squashfs'),
-  binary: { name: 'jangada', sha256: binary.sha256 },
-  compressedBinarySha256: binary.compressed?.(binary.sha256)?.sha256,
+  binary: { name: 'jangada', sha256 },
+  compressedBinarySha256: binary.compressed?.(sha256)?.sha256,
 })

@@ -7,6 +7,7 @@
  */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { assertNever, assertPresent } from '../../base/assert.ts'
+import { parseArchitecture } from '../../base/machines/architecture.ts'
 import { parseMac, parseUuid } from '../../core/netboot/hardware.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
@@ -189,7 +190,18 @@ async function sendScript(
   const uuid = parseUuid(request.query.get('uuid') ?? '')
   const serial = request.query.get('serial')?.trim().slice(0, serialMax)
   const drives = options.cluster.bootDriveCount({ mac, uuid })
-  const scriptRequest = { mac, uuid, serial, machine, address: remote, subnet: link, drives }
+  // iPXE for BIOS says `i386`, also on a machine with a 64-bit processor.
+  const architecture = parseArchitecture(request.query.get('arch') ?? '') ?? 'amd64'
+  const scriptRequest = {
+    mac,
+    uuid,
+    serial,
+    architecture,
+    machine,
+    address: remote,
+    subnet: link,
+    drives,
+  }
   const decision = await decideBoot(options, scriptRequest, diskStarts.get(mac))
   const { text, step } = render(options.templates, loader, decision, drives)
   // A HEAD request only checks whether there is a script, and is not a boot step.

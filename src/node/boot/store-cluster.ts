@@ -1,4 +1,6 @@
 /** The facts about the cluster that a boot node (`bootd.ts`) needs, kept up to date from the store. */
+import type { Architecture } from '../../base/machines/architecture.ts'
+import { imageNameFor } from '../../base/machines/image-manifest.ts'
 import { countBootDrives } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import {
@@ -9,7 +11,7 @@ import {
   type Subnet,
 } from '../../base/network/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
-import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
+import { admissions, bootFiles, machines, storedBinaries } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -33,6 +35,9 @@ export interface StoreClusterOptions {
   /** See `BootCluster.caPin`. */
   readonly caPin: () => string
   readonly clusterId: string
+  /** The architecture and the version of this node. */
+  readonly architecture: Architecture
+  readonly version: string
   /** Kernel arguments in addition to those of the profile. Each must satisfy `isKernelArgument`. */
   readonly kernelArguments?: readonly string[]
 }
@@ -57,6 +62,13 @@ function dhcpSubnetsOf(records: readonly MachineRecord[]): readonly Subnet[] {
   return [...new Set(names)].flatMap((name) => parseSubnet(name) ?? [])
 }
 
+/** Machines with a disk come first, because they will still exist at the next boot. */
+const joinHostsOf = (records: readonly MachineRecord[]): readonly string[] =>
+  records
+    .filter(({ status }) => status === 'ready')
+    .toSorted((a, b) => Number(b.durable) - Number(a.durable) || (a.id < b.id ? -1 : 1))
+    .map(({ address }) => address)
+
 export interface StoreCluster extends BootCluster {
   /** Resolves when the machines and their admissions have been read. Until then, only this node is known. */
   readonly listed: Promise<unknown>
@@ -66,17 +78,26 @@ type IdsOf = (machine: Pick<BootingMachine, 'mac' | 'uuid'>) => readonly string[
 
 const profileReader =
   ({ store, kernelArguments = [] }: StoreClusterOptions, idsOf: IdsOf): BootCluster['profileFor'] =>
-  async ({ mac, ...machine }) => {
+  async ({ mac, architecture, ...machine }) => {
     const ids = idsOf({ ...machine, mac })
     const choice = await readProfileOf(store, { ...machine, macs: [mac] }, ids)
     const profile = profileInForce(choice)
+    const image = profile.image && imageNameFor(profile.image, architecture)
     return {
       ...profile,
-      image: profile.image && (await readImageToBoot(store, profile.image, ids)),
+      image: image && (await readImageToBoot(store, image, ids)),
       kernelArguments: [...profile.kernelArguments, ...kernelArguments],
       needsSerial: choice.needsSerial,
     }
   }
+
+/** Watches the records of boot files and binaries. A restricted worker can write neither. */
+function watchFiles(options: StoreClusterOptions) {
+  const files = new RecordView(bootFiles, () => undefined)
+  const stored = new RecordView(storedBinaries, () => undefined)
+  for (const copy of [files, stored]) startFollowing({ ...options, range: copy.kind.range, copy })
+  return { files, binaries: () => stored.get('stored')?.value.binaries ?? [] }
+}
 
 /** Watches the machine records until `signal` aborts. */
 export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
@@ -86,7 +107,6 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
   let dhcpSubnets: readonly Subnet[] = []
   let joinHosts: readonly string[] = []
   let bootNodes: readonly { readonly id: string; readonly addresses: readonly Ipv4[] }[] = []
-  const files = new RecordView(bootFiles, () => undefined)
   const view = new RecordView(machines, () => {
     const all = view.values
     // A restricted worker is not allowed to boot other machines or to forward their
@@ -100,19 +120,14 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
     bootNodes = trusted
       .filter(({ status }) => status === 'ready')
       .map(({ id, bootAddresses = [] }) => ({ id, addresses: parseAll(bootAddresses) }))
-    // Machines with a disk come first, because they will still exist at the next boot. A diskless machine may be gone
-    // by then.
-    joinHosts = trusted
-      .filter(({ status }) => status === 'ready')
-      .toSorted((a, b) => Number(b.durable) - Number(a.durable) || (a.id < b.id ? -1 : 1))
-      .map(({ address }) => address)
+    joinHosts = joinHostsOf(trusted)
   })
   const admitted = new RecordView(admissions, () => undefined)
   const idsOf: IdsOf = (machine) => idsOfBootingMachine(machine, admitted.values)
   const lists = [view, admitted].map(
     (copy) => startFollowing({ ...followOptions, range: copy.kind.range, copy }).listed,
   )
-  startFollowing({ ...followOptions, range: bootFiles.range, copy: files })
+  const { files, binaries } = watchFiles(options)
   return {
     listed: Promise.all(lists),
     profileFor: profileReader(options, idsOf),
@@ -126,7 +141,15 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
     caPin,
     clusterId: options.clusterId,
     bootNodeAddresses: () => servers,
-    isBootNodeBinary: (sha256) => files.values.some(({ binary }) => binary?.sha256 === sha256),
+    architecture: options.architecture,
+    storedBinary: (architecture) =>
+      binaries().find(
+        (each) => each.architecture === architecture && each.version === options.version,
+      )?.sha256,
+    isBootNodeBinary: (sha256) =>
+      [...binaries(), ...files.values.map(({ binary }) => binary)].some(
+        (each) => each?.sha256 === sha256,
+      ),
     otherBootNodes: (subnet, digests) =>
       bootNodes.flatMap(({ id, addresses: all }) => {
         const node = files.get(id)?.value

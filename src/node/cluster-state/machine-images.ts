@@ -1,5 +1,5 @@
 /** Which system image a machine of the cluster gets. */
-import type { ImageManifest } from '../../base/machines/image-manifest.ts'
+import { type ImageManifest, imageNameFor } from '../../base/machines/image-manifest.ts'
 import { admissions, machines, profiles, systemImages } from '../../core/records/keyspace.ts'
 import { versionKinds, versionName } from '../../core/upgrade/image-versions.ts'
 import { listRecords } from './follow.ts'
@@ -16,8 +16,9 @@ export async function readImageNames(store: RecordReader, id: string): Promise<r
   const machine = (await readLocalRecord(store, machines, id))?.value
   if (admission === undefined || machine === undefined) return []
   const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
-  const { image } = profileOfAdmitted(records, admission, machine)
-  if (image === undefined) return []
+  const profile = profileOfAdmitted(records, admission, machine)
+  if (profile.image === undefined) return []
+  const image = imageNameFor(profile.image, machine.architecture)
   const versions = versionKinds.map((kind) => versionName(image, kind))
   return [...new Set([await readImageToBoot(store, image, [id]), ...versions])]
 }

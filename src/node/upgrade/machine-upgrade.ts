@@ -29,7 +29,7 @@ export interface MachineUpgradeOptions {
   readonly disk: Disk
   readonly bootId: string
   readonly store: () => Pick<StoreAccess, 'range'>
-  readonly transfers: Pick<Transfers, 'serve' | 'download'>
+  readonly transfers: Pick<Transfers, 'serve' | 'download' | 'openOwn'>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -50,7 +50,10 @@ export class MachineUpgrade {
   constructor(options: MachineUpgradeOptions) {
     this.#options = options
     options.transfers.serve('binary', {
-      open: async (sha256, offset) => (await options.program.find(sha256))?.read(offset),
+      open: async (sha256, offset) =>
+        (await options.program.find(sha256))?.read(offset) ??
+        // A node keeps the binaries of other architectures among its boot files.
+        options.transfers.openOwn({ kind: 'boot-file', sha256 }, offset),
     })
   }
 

@@ -1,4 +1,6 @@
 /** The `jangada` binary of this machine, with the previous and staged binaries stored next to it. */
+import type { Architecture } from '../../base/machines/architecture.ts'
+
 export interface ProgramFile {
   /** 64 lower-case hex digits. */
   readonly sha256: string
@@ -19,6 +21,7 @@ export interface ProgramInfo {
 
 /** Manages the running, the previous and the staged `jangada` binary of this machine. */
 export interface ProgramManager {
+  readonly architecture: Architecture
   /** The binary of this process. */
   running(): Promise<StoredProgram>
   /** The binary with this digest: the running, the previous or the staged binary. */

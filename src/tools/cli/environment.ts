@@ -131,7 +131,9 @@ export interface CliEnvironment {
     name?: string,
   ) => Promise<ImageRow>
   /** Rejects when the file cannot be read. */
-  readonly openBinary: (path: string) => Promise<BinaryFile>
+  readonly digestOfFile: (
+    path: string,
+  ) => Promise<{ readonly sha256: string; readonly size: number }>
   /** Undefined when the file is not an archive. Rejects when it cannot be read. May reject with JGD_IMAGE_FORMAT. */
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
@@ -165,13 +167,6 @@ export interface RestoredCluster extends NewCluster {
 export interface NewFile {
   readonly write: (text: string) => Promise<void>
   readonly remove: () => Promise<void>
-}
-
-/** A `jangada` binary. */
-export interface BinaryFile {
-  readonly sha256: string
-  /** Runs the binary. Rejects with JGD_COMMAND_FAILED. */
-  readonly readVersion: () => Promise<string>
 }
 
 export interface CliFile {

@@ -366,6 +366,7 @@ t.test('each problem is detected when its stage lasts too long', (t) => {
     stage('file', 'done', { subject: 'shimx64.efi' }),
     stage('address', 'done', { subject: 'iPXE' }),
     stage('script', 'failed', { detail: 'this node has no system image named "jangada"' }),
+    stage('script', 'failed', { detail: 'this node has no binary for arm64 in its version' }),
     stage('script', 'failed', { detail: 'no voter has issued a boot nonce' }),
     stage('script', 'failed', { detail: 'this node has not seen this machine begin to boot' }),
     stage('file', 'running', { subject: 'vmlinuz' }),

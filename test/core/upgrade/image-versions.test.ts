@@ -2,6 +2,7 @@ import t from 'tap'
 import { imageIdOf } from '../../../src/base/machines/image-manifest.ts'
 import {
   bootsNextImage,
+  importedName,
   renamesAtCompletion,
   renamesForRollback,
   runsImage,
@@ -71,4 +72,17 @@ t.test('a machine runs the new image only if all parts of the image match', asyn
     to: 'previous',
     from: 'current',
   })
+})
+
+t.test('the name of a stored image shows its architecture', async (t) => {
+  const [amd64, arm64] = [fakeSystemImage({}).manifest, fakeSystemImage({}, 'a', 'arm64').manifest]
+  t.equal(importedName(amd64, 'a'), 'a')
+  t.equal(importedName(amd64, 'a.next'), 'a.next')
+  t.equal(importedName(arm64, 'a'), 'a-arm64')
+  t.equal(importedName(arm64, 'a-arm64'), 'a-arm64')
+  t.equal(importedName(arm64, 'a-arm64.next'), 'a-arm64.next')
+  for (const name of ['a-arm64', 'a-arm64.next'])
+    t.throws(() => importedName(amd64, name), { code: 'JGD_BAD_REQUEST' })
+  for (const name of ['a.next', 'a'.repeat(64)])
+    t.throws(() => importedName(arm64, name), { code: 'JGD_BAD_REQUEST' })
 })

@@ -26,7 +26,7 @@ const image = start(binary, '2', 'jangada')
 
 const worker = (id: string, changes: Partial<UpgradeMachine> = {}): UpgradeMachine => ({
   ...{ id, name: id, status: 'ready', role: 'worker' },
-  ...{ isBehind: false, isEngineReachable: true, isUpgraded: false },
+  ...{ architecture: 'amd64', isBehind: false, isEngineReachable: true, isUpgraded: false },
   ...changes,
 })
 

@@ -12,6 +12,7 @@ const machine = (name: string, changes: Partial<UpgradeMachine> = {}): UpgradeMa
   name,
   status: 'ready',
   role: 'worker',
+  architecture: 'amd64',
   isBehind: false,
   isEngineReachable: true,
   isUpgraded: false,
@@ -117,7 +118,7 @@ t.test(
   async (t) => {
     const to = { sha256: 'a'.repeat(64) }
     const record = { v: 1, machine: 'n1', ...to, bootId: 'first', atMs: 1 } as const
-    const rebooted = { id: 'n1', bootId: 'second' }
+    const rebooted = { id: 'n1', bootId: 'second', architecture: 'amd64' } as const
     t.ok(hasTargetBinary({ to, state: 'done', absent: [] }, rebooted, record))
     t.notOk(hasTargetBinary({ to, state: 'done', absent: ['n1'] }, rebooted, record))
   },

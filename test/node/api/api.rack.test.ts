@@ -446,7 +446,7 @@ await t.test('system images and their upgrades', async (t) => {
 await t.test('an upgrade of the binary', async (t) => {
   const body = await readFile(path.join(import.meta.dirname, '../../../dist/jangada'))
   // The upgrade cannot end during the test, because it waits for an hour after the first machine.
-  const query = { sha256: sha256Of(body), size: body.length, interval: 3_600_000 }
+  const query = { sha256: sha256Of(body), size: String(body.length), interval: 3_600_000 }
   await api.call('startUpgrade', { query, body })
   t.equal((await api.call('pauseUpgrade')).upgrade.state, 'paused')
   t.equal((await api.call('resumeUpgrade')).upgrade.state, 'running')

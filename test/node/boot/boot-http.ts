@@ -100,6 +100,8 @@ export const cluster: BootHttpOptions['cluster'] = {
   caPin: () => 'ab'.repeat(32),
   clusterId: 'c1'.repeat(16),
   bootNodeAddresses: () => [],
+  architecture: 'amd64',
+  storedBinary: () => undefined,
   isBootNodeBinary: (sha256) => sha256.startsWith('1'),
   otherBootNodes: () => [ip('10.77.0.11')],
   machineAddresses: () => [],

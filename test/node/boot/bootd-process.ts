@@ -152,6 +152,8 @@ const bootd = createBootd({
     caPin: () => 'ab'.repeat(32),
     clusterId: 'c1'.repeat(16),
     bootNodeAddresses: () => [],
+    architecture: 'amd64',
+    storedBinary: () => undefined,
     isBootNodeBinary: () => false,
     otherBootNodes: () => otherNodes,
     machineAddresses: () => [],

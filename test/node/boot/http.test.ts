@@ -481,3 +481,26 @@ t.test('the boot timeline shows why a machine has to wait', async (t) => {
     { mac, stages: [{ kind: 'script', state: 'failed', detail: /no system image/, tries: 3 }] },
   ])
 })
+
+t.test('a machine gets only the image and the binary of its architecture', async (t) => {
+  const arm64Assets: typeof assets = {
+    ...assets,
+    image: async (name) => {
+      const image = (await assets.image(name))!
+      return { ...image, manifest: { ...image.manifest, architecture: 'arm64' } }
+    },
+  }
+  const scriptFor = async (arch: string, images: typeof assets, stored?: string) => {
+    const changes = { assets: images, cluster: { ...cluster, storedBinary: () => stored } }
+    const query = new Map(Object.entries({ mac, arch }))
+    return text(await makeBootNode(changes).ask({ path: '/boot/script.grub', query }))
+  }
+  const [stored, missing] = [digestOf('1'), digestOf('9')]
+  for (const arch of ['x86_64', 'i386', ''])
+    t.match(await scriptFor(arch, assets, stored), `jangada.binary_sha256=${digestOf('b')}`)
+  t.match(await scriptFor('arm64', arm64Assets, stored), `jangada.binary_sha256=${stored}`)
+  t.match(await scriptFor('x86_64', arm64Assets, stored), 'no system image')
+  t.match(await scriptFor('arm64', assets, stored), 'import jangada-image-arm64.tar.zst')
+  for (const digest of [undefined, missing])
+    t.match(await scriptFor('arm64', arm64Assets, digest), 'cluster upgrade jangada-arm64 --yes')
+})

@@ -60,6 +60,8 @@ export const simulatedCluster: BootCluster = {
   caPin: () => '',
   clusterId: 'c1'.repeat(16),
   bootNodeAddresses: () => [],
+  architecture: 'amd64',
+  storedBinary: () => undefined,
   isBootNodeBinary: () => false,
   otherBootNodes: () => [],
   machineAddresses: () => [],

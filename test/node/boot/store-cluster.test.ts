@@ -1,6 +1,6 @@
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { formatIpv4, formatSubnet } from '../../../src/base/network/ipv4.ts'
-import { bootFiles, machines } from '../../../src/core/records/keyspace.ts'
+import { bootFiles, machines, storedBinaries } from '../../../src/core/records/keyspace.ts'
 import type { BootFilesRecord } from '../../../src/core/records/schemas/boot.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { watchBootCluster } from '../../../src/node/boot/store-cluster.ts'
@@ -34,24 +34,31 @@ const machine = (
   liveRestore: true,
 })
 
+function watch(t: Test) {
+  const { access } = localStore()
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const ignore = (): void => {}
+  const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log }
+  const cluster = watchBootCluster({
+    architecture: 'amd64',
+    version: '1',
+    store: access,
+    clock: systemClock(),
+    log,
+    signal: stop.signal,
+    ownAddress: () => '10.77.0.2',
+    enrolPort: 7381,
+    caPin: () => 'ab'.repeat(32),
+    clusterId: 'c1'.repeat(16),
+  })
+  return { access, cluster }
+}
+
 t.test(
   'the join addresses list this node first, then the machines most likely to answer',
   async (t) => {
-    const { access } = localStore()
-    const stop = new AbortController()
-    t.teardown(() => stop.abort())
-    const ignore = (): void => {}
-    const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log }
-    const cluster = watchBootCluster({
-      store: access,
-      clock: systemClock(),
-      log,
-      signal: stop.signal,
-      ownAddress: () => '10.77.0.2',
-      enrolPort: 7381,
-      caPin: () => 'ab'.repeat(32),
-      clusterId: 'c1'.repeat(16),
-    })
+    const { access, cluster } = watch(t)
     t.same(cluster.joinAddresses(), ['10.77.0.2:7381'], 'before the machine records are read')
     const all = [
       machine('1', 'ready', false),
@@ -88,7 +95,12 @@ t.test(
       'a machine that answers from its address on a boot link is not a foreign server',
     )
     t.notOk(servers.includes('10.77.0.1'), 'a machine without boot links may run a foreign server')
-    const profile = await cluster.profileFor({ mac, uuid, serial: undefined })
+    const profile = await cluster.profileFor({
+      mac,
+      uuid,
+      serial: undefined,
+      architecture: 'amd64',
+    })
     t.equal(profile.name, 'default')
   },
 )
@@ -109,6 +121,8 @@ t.test(
     const then = all.map((record) => machines.put(record, record.id))
     await access.transact({ compare: [], then, otherwise: [] })
     const cluster = watchBootCluster({
+      architecture: 'amd64',
+      version: '1',
       store: access,
       clock: systemClock(),
       log: quietLog,
@@ -123,3 +137,20 @@ t.test(
     t.same(cluster.dhcpSubnets().map(formatSubnet), ['10.79.0.0/24'])
   },
 )
+
+t.test('an arm64 machine gets the image and the binary of its architecture', async (t) => {
+  const { access, cluster } = watch(t)
+  const arm64 = await cluster.profileFor({ mac, uuid, serial: undefined, architecture: 'arm64' })
+  t.equal(arm64.image, 'jangada-arm64')
+  const binaries = ['2', '1'].map((version) => ({
+    architecture: 'arm64' as const,
+    sha256: version.repeat(64),
+    size: 1,
+    version,
+    featureLevel: 1,
+  }))
+  const put = storedBinaries.put({ v: 1, binaries }, 'stored')
+  await access.transact({ compare: [], then: [put], otherwise: [] })
+  while (!cluster.isBootNodeBinary('2'.repeat(64))) await new Promise((done) => setImmediate(done))
+  t.equal(cluster.storedBinary('arm64'), '1'.repeat(64), 'the binary has the version of this node')
+})

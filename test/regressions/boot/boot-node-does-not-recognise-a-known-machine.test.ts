@@ -62,6 +62,8 @@ async function decide(
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   const cluster = watchBootCluster({
+    architecture: 'amd64',
+    version: '1',
     store,
     clock,
     log: silentLog,
@@ -72,7 +74,12 @@ async function decide(
     clusterId: '',
   })
   await cluster.listed
-  const request = { mac, uuid: parseUuid(sentUuid), serial: undefined }
+  const request = {
+    mac,
+    uuid: parseUuid(sentUuid),
+    serial: undefined,
+    architecture: 'amd64' as const,
+  }
   return {
     drives: cluster.bootDriveCount(request),
     profile: (await cluster.profileFor(request)).name,

@@ -2,8 +2,10 @@
  * The `jangada` binary of a simulated machine. A binary with any content starts successfully, unless a test puts
  * its digest in `brokenSha256`.
  */
-import { concat, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { concat, fromUtf8, toLatin1 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
+import type { Architecture } from '../../../src/base/machines/architecture.ts'
+import { readElfArchitecture } from '../../../src/base/machines/binaries.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { chunkBytesMax } from '../../../src/node/blobs/stream-file.ts'
 import { readTrial, trialMs, writeTrial } from '../../../src/node/upgrade/trial.ts'
@@ -20,6 +22,8 @@ import { sha256Of } from '../system-images.ts'
 /** The delay before systemd restarts the node. */
 const restartAfterMs = 500
 
+type Binary = StoredProgram & { readonly version: string | undefined }
+
 export class SimulatedProgram implements ProgramManager {
   /** The digest of a binary that exits immediately after it starts. */
   brokenSha256: string | undefined
@@ -27,11 +31,11 @@ export class SimulatedProgram implements ProgramManager {
   stageError: JangadaError | undefined
   readonly #machine: SimulatedMachine
   readonly #time: SimulatedTime
-  #current: StoredProgram
-  #previous: StoredProgram | undefined
-  #staged: StoredProgram | undefined
+  #current: Binary
+  #previous: Binary | undefined
+  #staged: Binary | undefined
   /** The binary of the running process. */
-  #running: StoredProgram
+  #running: Binary
 
   constructor(machine: SimulatedMachine, time: SimulatedTime, binary: Uint8Array) {
     this.#machine = machine
@@ -43,6 +47,15 @@ export class SimulatedProgram implements ProgramManager {
   /** The digest of the running binary. */
   get sha256(): string {
     return this.#running.sha256
+  }
+
+  get architecture(): Architecture {
+    return this.#machine.architecture
+  }
+
+  /** The version of the running binary, if it is a `fakeBinary`. */
+  get version(): string | undefined {
+    return this.#running.version
   }
 
   /** Called when a process starts. Returns false if the process exits immediately. */
@@ -66,8 +79,10 @@ export class SimulatedProgram implements ProgramManager {
     const bytes = concat(parts)
     const staged = stored(bytes)
     if (staged.sha256 !== sha256) throw new JangadaError('JGD_DIGEST_MISMATCH', 'other bytes')
+    if ((readElfArchitecture(bytes) ?? this.architecture) !== this.architecture)
+      throw new JangadaError('JGD_COMMAND_FAILED', 'Exec format error')
     this.#staged = staged
-    return { version: `release ${bytes[0]}`, featureLevel: binaryFeatureLevel }
+    return { version: staged.version ?? `release ${bytes[0]}`, featureLevel: binaryFeatureLevel }
   }
 
   async activate(): Promise<void> {
@@ -103,7 +118,8 @@ export class SimulatedProgram implements ProgramManager {
   }
 }
 
-const stored = (bytes: Uint8Array): StoredProgram => ({
+const stored = (bytes: Uint8Array): Binary => ({
+  version: /jangada (\S+)/.exec(toLatin1(bytes))?.[1],
   sha256: sha256Of(bytes),
   size: bytes.length,
   read: async function* (offset) {

@@ -387,7 +387,10 @@ t.test('"image import" streams a system image and shows its progress', async (t)
       ids.n2,
     ),
   )
-  t.match((await jangada('boot image ls')).out, /jangada +version-0 +6\.1 +600 B +n1, n2 \(25 %\)/)
+  t.match(
+    (await jangada('boot image ls')).out,
+    /jangada +amd64 +version-0 +6\.1 +600 B +n1, n2 \(25 %\)/,
+  )
   t.match(await jangada('boot image rm other'), { code: 1, err: /JGD_NOT_FOUND/ })
   t.match(await jangada('boot image rm jangada'), { code: 0 })
   t.match((await jangada('boot image ls')).err, 'no system image')

@@ -168,7 +168,7 @@ export const testEnvironment = (
   startService: async () => false,
   acceptHardware: async () => 'a'.repeat(32),
   importImage: notAvailable,
-  openBinary: notAvailable,
+  digestOfFile: notAvailable,
   imageBuild: notAvailable,
   imagePack: notAvailable,
   offline: notAvailable,

@@ -1,3 +1,5 @@
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
@@ -5,13 +7,14 @@ import { imageIdentityOf } from '../../../src/base/machines/image-manifest.ts'
 import { admissions, systemImages, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { ProgramManager } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
-import { fakeSystemImage } from '../../sim/system-images.ts'
+import { fakeBinary, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
 
 const runningSha256 = 'a'.repeat(64)
 const nextSha256 = 'b'.repeat(64)
 
 const program: ProgramManager = {
+  architecture: 'amd64',
   running: async () => ({ sha256: runningSha256, size: 1, read: () => readNext() }),
   find: async () => undefined,
   stage: async (chunks) => {
@@ -22,13 +25,15 @@ const program: ProgramManager = {
   restart: () => undefined,
 }
 
+const next = fakeBinary('amd64', '0.2.0')
+
 async function* readNext(): AsyncGenerator<Uint8Array> {
-  yield utf8('next')
+  yield next
 }
 
 const files = {
-  openBinary: async () => ({ sha256: nextSha256, readVersion: async () => '0.2.0' }),
-  openFile: async () => ({ bytes: 4, chunks: readNext() }),
+  digestOfFile: async () => ({ sha256: nextSha256, size: next.length }),
+  openFile: async () => ({ bytes: next.length, chunks: readNext() }),
 }
 
 t.test('the plan shows the order, and only --yes begins the upgrade', async (t) => {
@@ -85,6 +90,44 @@ t.test(
     t.match(await jangada('cluster upgrade accept'), { out: /is complete\n$/ })
   },
 )
+
+t.test('a binary of another architecture is stored, or upgraded with the others', async (t) => {
+  const stored = new Map<string, Uint8Array[]>()
+  const {
+    jangada,
+    node,
+    files: textFiles,
+  } = await makeTestCluster(t, {
+    program,
+    bootFiles: {
+      storeFile: async (chunks, { sha256 }) => void stored.set(sha256, [await buffer(chunks)]),
+      openFile: async (sha256) => Readable.from(stored.get(sha256) ?? []),
+    },
+  })
+  node.store.put(machine(ids.n1, 'n1'))
+  const contents: Record<string, Uint8Array> = {
+    next,
+    'next-arm64': fakeBinary('arm64', '0.2.0'),
+    'same-arm64': fakeBinary('arm64', '0.1.0'),
+  }
+  const sums = Object.entries(contents).map(([name, bytes]) => `${sha256Of(bytes)}  ${name}`)
+  textFiles.set('SHA256SUMS', sums.join('\n'))
+  const upgrade = (words: string) =>
+    jangada(`cluster upgrade ${words}`, {
+      digestOfFile: async (name) => ({
+        sha256: sha256Of(contents[name]!),
+        size: contents[name]!.length,
+      }),
+      openFile: async (name) => ({ bytes: 0, chunks: Readable.from([contents[name]]) }),
+    })
+  t.match(await upgrade('next-arm64 --yes'), { code: 1, err: /n1 would stay at 0\.1\.0/ })
+  t.match(await upgrade('same-arm64'), { code: 0, out: /would store the arm64 binary/ })
+  t.equal(stored.size, 0)
+  t.match(await upgrade('same-arm64 --yes'), { code: 0, out: /has stored the arm64 binary/ })
+  t.ok(stored.has(sha256Of(contents['same-arm64']!)))
+  t.match(await upgrade('status'), { err: /no upgrade yet/ })
+  t.match(await upgrade('next next-arm64 --yes --no-block'), { out: /0\.2\.0 is in progress/ })
+})
 
 const imageWith = (byte: number, name?: string) =>
   fakeSystemImage(

@@ -114,6 +114,13 @@ export const problemRules: readonly ProblemRule[] = [
     afterSeconds: 0,
   },
   {
+    symptom: 'waits for its boot script: no binary for its architecture',
+    cause: 'the cluster has not stored this binary, or the boot node is still copying it',
+    remedy: 'store the binary of this release: "jangada cluster upgrade FILE"',
+    matches: (stage) => hasFailed(stage, 'script') && stage.detail.includes('no binary'),
+    afterSeconds: 0,
+  },
+  {
     symptom: 'waits for its boot script: no boot nonce',
     cause: 'the boot node cannot reach a voter',
     remedy: 'see "jangada status"; the machine asks again',

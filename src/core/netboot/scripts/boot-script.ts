@@ -89,7 +89,7 @@ export interface BootFiles {
   readonly kernel: BootFile
   readonly initramfs: BootFile
   readonly root: BootFile
-  /** The `jangada` binary. It is always the boot node's own version, for every image. */
+  /** The `jangada` binary. It always has the boot node's own version, for every image. */
   readonly binary: BootFile
   /** The digest of the binary's compressed copy, which a machine checks faster. Undefined until the copy exists. */
   readonly compressedBinarySha256?: string | undefined

@@ -1,9 +1,30 @@
 /** The schemas of the records of upgrades. Fields may be added, but their meaning never changes. */
 import * as Type from 'typebox'
+import { architectures } from '../../../base/machines/architecture.ts'
 import { count, digest, hexId, text, timeMs, version } from '../fields.ts'
 
+const binarySchema = Type.Object({
+  architecture: Type.Enum(architectures),
+  sha256: digest,
+  size: count,
+  version: text,
+  featureLevel: count,
+})
+export type Binary = Type.Static<typeof binarySchema>
+
+/**
+ * `/jangada/binaries/stored`: the `jangada` binaries that all boot nodes keep, so that they can boot machines of another
+ * architecture. Only a mixed cluster has this record.
+ */
+export const storedBinariesSchema = Type.Object({
+  v: version,
+  /** At most three versions (`binariesToStore`). */
+  binaries: Type.Array(binarySchema, { maxItems: 16 }),
+})
+export type StoredBinariesRecord = Type.Static<typeof storedBinariesSchema>
+
 const releaseSchema = Type.Object({
-  /** The digest of the `jangada` binary, or of the root image in a system image. */
+  /** The digest of the first of `binaries`, or of the root image in a system image. */
   sha256: digest,
   /** The id of a system image, which covers all its parts. Absent for a binary. */
   imageId: Type.Optional(hexId),
@@ -11,6 +32,8 @@ const releaseSchema = Type.Object({
   version: text,
   /** The highest feature level that the binary supports. 0 for a system image. */
   featureLevel: count,
+  /** One for each architecture. Absent for a system image. */
+  binaries: Type.Optional(Type.Array(binarySchema, { maxItems: 8 })),
 })
 export type Release = Type.Static<typeof releaseSchema>
 

@@ -4,6 +4,8 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
+import { architectures } from '../../../base/machines/architecture.ts'
+import { machinesWithBinary } from '../../../base/machines/binaries.ts'
 import {
   type ImageManifest,
   imageIdOf,
@@ -15,13 +17,19 @@ import {
   clusterSettings,
   machines,
   members,
+  storedBinaries,
   systemImages,
   upgradedMachines,
   upgrades,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
+import type { Binary, Release, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import type { Operation } from '../../../core/store/types.ts'
+import {
+  binariesToStore,
+  toBinaryRelease,
+  withOtherArchitectures,
+} from '../../../core/upgrade/binaries.ts'
 import {
   type ReleaseIdentity,
   isSameRelease,
@@ -60,6 +68,7 @@ import {
   readImageMachines,
   toUpgradeMachines,
 } from '../../leader/upgrade/machines.ts'
+import { type BootFileStore, receiveBinaries } from '../../upgrade/binary-upload.ts'
 import {
   type ImagePlanResponse,
   imagePlanResponseSchema,
@@ -78,11 +87,13 @@ const binaryBytesMax = 2 * 1024 ** 3
 const intervalMsMax = 7 * 86_400_000
 
 const startQuery = Type.Object({
-  sha256: Type.String({ description: 'The SHA-256 of the body, in lower-case hex.' }),
-  size: Type.Integer({
-    minimum: 1,
-    maximum: binaryBytesMax,
-    description: 'The size of the body, in bytes.',
+  sha256: Type.String({
+    maxLength: 1024,
+    description: 'The SHA-256 of each binary in the body, in lower-case hex, separated by commas.',
+  }),
+  size: Type.String({
+    maxLength: 1024,
+    description: 'The size of each binary in the body, in bytes, separated by commas.',
   }),
   interval: Type.Integer({
     minimum: 0,
@@ -104,7 +115,7 @@ const statusQuery = Type.Object({
 const imageName = Type.String({ maxLength: 64, description: 'The name of the system image.' })
 
 const imageQuery = Type.Object({
-  sha256: startQuery.properties.sha256,
+  sha256: Type.String({ description: 'The SHA-256 of the body, in lower-case hex.' }),
   name: imageName,
   interval: startQuery.properties.interval,
 })
@@ -148,7 +159,7 @@ const imageRoutes = (context: ApiContext): Route[] => [
       responses: { 200: upgradeResponseSchema },
     },
     handler: async ({ query: { sha256, name, interval }, body }) => {
-      const archive = requireUpload(sha256, body)
+      const archive = requireUpload([sha256], body)
       await importAndStart(context, archive, { sha256, image: name, intervalMs: interval })
       return readUpgrade(context)
     },
@@ -163,13 +174,15 @@ const binaryRoutes = (context: ApiContext): Route[] => [
     bodyFormat: 'bytes',
     schema: {
       operationId: 'startUpgrade',
-      summary: 'Upgrades all machines to the jangada binary in the body',
+      summary:
+        'Upgrades all machines to the jangada binaries in the body: one for each architecture, concatenated',
       querystring: startQuery,
       responses: { 200: upgradeResponseSchema },
     },
     handler: async ({ query: { sha256, size, interval }, body }) => {
-      const chunks = requireUpload(sha256, body)
-      await uploadAndStart(context, chunks, { file: { sha256, size }, intervalMs: interval })
+      const digests = sha256.split(',')
+      const chunks = requireUpload(digests, body)
+      await uploadAndStart(context, chunks, toFiles(digests, size.split(',')), interval)
       return readUpgrade(context)
     },
   }),
@@ -222,11 +235,22 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
   ),
 ]
 
+function toFiles(digests: readonly string[], sizes: readonly string[]): readonly ProgramFile[] {
+  const files = digests.map((sha256, index) => ({ sha256, size: Number(sizes[index]) }))
+  const isValid = ({ size }: ProgramFile): boolean =>
+    Number.isInteger(size) && size > 0 && size <= binaryBytesMax
+  if (files.length === sizes.length && files.length <= architectures.length && files.every(isValid))
+    return files
+  throw badRequest(
+    'size= must give the size of each binary: at most 2 GiB, and one for each architecture',
+  )
+}
+
 function requireUpload(
-  sha256: string,
+  digests: readonly string[],
   body: Parameters<typeof asByteStream>[0],
 ): AsyncIterable<Uint8Array> {
-  if (!isSha256(sha256)) {
+  if (!digests.every(isSha256)) {
     throw badRequest('sha256= must have 64 lower-case hex digits', 'sha256sum FILE prints them')
   }
   const chunks = asByteStream(body)
@@ -304,34 +328,68 @@ function requireProgram({ program }: ApiContext): ProgramManager {
   })
 }
 
+function requireBootFiles({ bootFiles }: ApiContext): BootFileStore {
+  if (bootFiles !== undefined) return bootFiles
+  throw new JangadaError('JGD_NOT_FOUND', 'this node stores no boot files')
+}
+
+/** If no machine has the architecture of a file, the cluster only stores the files for its boot nodes. */
 async function uploadAndStart(
   context: ApiContext,
   chunks: AsyncIterable<Uint8Array>,
-  { file, intervalMs }: { readonly file: ProgramFile; readonly intervalMs: number },
+  files: readonly ProgramFile[],
+  intervalMs: number,
 ): Promise<void> {
   const program = requireProgram(context)
-  const { clock, machineId: source, version } = context
-  const running = {
-    sha256: (await program.running()).sha256,
-    size: (await program.running()).size,
-    version,
-    featureLevel: binaryFeatureLevel,
-  }
-  const decide = (
-    current: UpgradeRecord | undefined,
-    conditions: UpgradeConditions,
-    info: { readonly version: string; readonly featureLevel: number },
-  ): UpgradeRecord => {
-    const to = { ...file, ...info }
-    const nowMs = clock.wallMs()
-    return startUpgrade(current, { to, running, source, intervalMs, nowMs }, conditions)
-  }
-  // Dry run: `decide` throws if the upgrade cannot start, so the request is refused before the binary is uploaded.
-  const current = await readRecord(context.store, upgrades, 'current')
-  decide(current?.value, await readConditions(context), running)
-  const info = await program.stage(chunks, file)
-  await changeUpgrade(context, (latest, conditions) => decide(latest, conditions, info))
+  const { store, clock, machineId: source, version } = context
+  const { architecture } = program
+  const { sha256, size } = await program.running()
+  const own = { architecture, sha256, size, version, featureLevel: binaryFeatureLevel }
+  const stored = (await readRecord(store, storedBinaries, 'stored'))?.value.binaries ?? []
+  const running = toBinaryRelease(withOtherArchitectures(own, stored))
+  const decide = (current: UpgradeRecord | undefined, conditions: UpgradeConditions, to: Release) =>
+    startUpgrade(current, { to, running, source, intervalMs, nowMs: clock.wallMs() }, conditions)
+  const current = (await readRecord(store, upgrades, 'current'))?.value
+  const dryRun = async (to: Release) => decide(current, await readConditions(context), to)
+  // `dryRun` throws if the upgrade cannot start, so the request is refused before the binary is uploaded.
+  await dryRun(running)
+  const binaries = await receiveBinaries(program, () => requireBootFiles(context), chunks, files)
+  const present = await readPresentMachines(context)
+  const isUpgrade = machinesWithBinary(binaries, present).length > 0
+  const to = toBinaryRelease(binaries)
+  const upgrade = isUpgrade ? await dryRun(to) : current
+  if ([...binaries, ...present].some((each) => each.architecture !== architecture))
+    await storeBinaries(context, [own, ...binaries], upgrade)
+  if (isUpgrade)
+    await changeUpgrade(context, (latest, conditions) => decide(latest, conditions, to))
 }
+
+/** Makes all boot nodes keep the binaries. Those of another architecture are among this node's boot files already. */
+async function storeBinaries(
+  context: ApiContext,
+  added: readonly Binary[],
+  upgrade: UpgradeRecord | undefined,
+): Promise<void> {
+  const { store } = context
+  for (const binary of added) {
+    const file = await requireProgram(context).find(binary.sha256)
+    if (file !== undefined) await requireBootFiles(context).storeFile(file.read(0), binary)
+  }
+  await commitAndAwaitApplied(store, async () => {
+    const stored = await readRecord(store, storedBinaries, 'stored')
+    const binaries = binariesToStore(stored?.value.binaries ?? [], added, upgrade)
+    return {
+      value: undefined,
+      compare: [unchanged(storedBinaries.key('stored'), stored)],
+      then: [storedBinaries.put({ v: 1, binaries }, 'stored')],
+    }
+  })
+}
+
+const readPresentMachines = async (context: ApiContext): Promise<readonly MachineRecord[]> =>
+  (await listRecords(timeSlicedReader(context), machines, 'local')).flatMap(({ value }) =>
+    value.status === 'left' ? [] : [value],
+  )
 
 /** Writes the record that `decide` returns. */
 async function changeUpgrade(
@@ -345,6 +403,9 @@ async function changeUpgrade(
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
     const hasNewTarget = !isSameRelease(value.to, stored?.value.to)
+    // A rollback needs the earlier binary of each architecture.
+    if (hasNewTarget && value.to.binaries !== undefined)
+      machinesWithBinary(value.to.binaries, await readPresentMachines(context))
     // A new image is imported under the right name, so only a rollback (`back`) renames images.
     const versions =
       hasNewTarget && value.image !== undefined
@@ -452,11 +513,12 @@ async function readMachineRows(
   const direction = upgrade === undefined || upgrade.state === 'done' ? {} : upgrade
   return sortForUpgrade(affected, direction)
     .filter(({ isSkipped, skipReason }) => isSkipped !== true || skipReason !== undefined)
-    .map(({ id, name, role, status, isUpgraded, skipReason }) => ({
+    .map(({ id, name, role, status, architecture, isUpgraded, skipReason }) => ({
       id,
       name,
       role,
       status,
+      architecture,
       version: versions.get(id) ?? '',
       isUpgraded,
       isCurrent: upgrade?.state !== 'done' && upgrade?.machine === id && !isUpgraded,

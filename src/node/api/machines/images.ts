@@ -1,7 +1,12 @@
 /** The system images of the cluster: the operating systems that machines boot over the network. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, isImageName, isSha256 } from '../../../base/machines/image-manifest.ts'
+import {
+  type ImageManifest,
+  imageNameFor,
+  isImageName,
+  isSha256,
+} from '../../../base/machines/image-manifest.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { storedBytesOfImage } from '../../../core/netboot/boot-files.ts'
 import { bootFiles, machines, profiles, systemImages } from '../../../core/records/keyspace.ts'
@@ -121,8 +126,13 @@ const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: strin
         hint: 'jangada boot image ls',
       })
     }
+    const present = (await listRecords(store, machines, 'local')).filter(
+      ({ value }) => value.status !== 'left',
+    )
+    const inCluster = [...new Set(present.map(({ value }) => value.architecture))]
     const profilesWithImage = (await listRecords(store, profiles, 'local')).filter(
-      ({ value }) => value.image === name,
+      ({ value: { image = 'none' } }) =>
+        image === name || inCluster.some((each) => imageNameFor(image, each) === name),
     )
     if (profilesWithImage.length > 0) {
       const names = profilesWithImage.map(({ value }) => value.name).join(', ')
@@ -141,6 +151,7 @@ export const imageRow = (
   name: manifest.name,
   version: manifest.version,
   kernel: manifest.kernel,
+  architecture: manifest.architecture,
   sha256,
   bytes: manifest.files.reduce((sum, { size }) => sum + size, 0),
   nodes,

@@ -4,7 +4,8 @@
  */
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
-import { isImageName } from '../../../base/machines/image-manifest.ts'
+import { architectures } from '../../../base/machines/architecture.ts'
+import { imageNameFor, isImageName } from '../../../base/machines/image-manifest.ts'
 import { parseMac, parseUuid } from '../../../core/netboot/hardware.ts'
 import { defaultProfileName, type ProfileChoice } from '../../../core/netboot/profiles/profile.ts'
 import {
@@ -224,7 +225,8 @@ async function requireImage(
       'import its file with another name: jangada boot image import FILE --sha256 HASH --name NAME',
     )
   }
-  if ((await readLocalRecord(store, systemImages, image)) !== undefined) return
+  for (const name of architectures.map((each) => imageNameFor(image, each)))
+    if ((await readLocalRecord(store, systemImages, name)) !== undefined) return
   throw badRequest(`there is no image ${image}`, '"jangada boot image ls" lists the images')
 }
 

@@ -1,4 +1,5 @@
 /** Converts the records of machines and members into the input of `core/upgrade`. */
+import { imageNameFor } from '../../../base/machines/image-manifest.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import {
   admissions,
@@ -49,7 +50,7 @@ export function toUpgradeMachines(
   )
   const upgradedOf = new Map(upgraded.map((record) => [record.machine, record]))
   return machines.flatMap((machine) => {
-    const { id, name, conditions = [] } = machine
+    const { id, name, architecture, conditions = [] } = machine
     const status = statusOf(machine)
     if (status === 'left') return []
     const report = reportOf.get(id)
@@ -59,7 +60,7 @@ export function toUpgradeMachines(
       report !== undefined && (!report.isReachable || report.lagEntries > lagEntriesMax)
     const isEngineReachable = !conditions.some(({ type }) => type === 'EngineReady')
     const role = roleOf(report, quorum.leader)
-    return [{ id, name, status, isUpgraded, isBehind, isEngineReachable, role }]
+    return [{ id, name, architecture, status, isUpgraded, isBehind, isEngineReachable, role }]
   })
 }
 
@@ -100,7 +101,9 @@ export async function readImageMachines(
     if (turn?.stage === 'reboot') return { ...machine, isUpgraded: false }
     const skipped = { ...machine, isUpgraded: false, isSkipped: true }
     if (record?.rootImage === undefined || admission === undefined) return skipped
-    if (profileOfAdmitted(profileRecords, admission, record).image !== upgrade.image) return skipped
+    const { image } = profileOfAdmitted(profileRecords, admission, record)
+    if (image === undefined || imageNameFor(image, record.architecture) !== upgrade.image)
+      return skipped
     if (runsImage(record, upgrade.to)) return { ...machine, isUpgraded: turn === undefined }
     const needsApproval = needsApprovalAfterReboot(admission, record, policy)
     const volume = record.durable

@@ -17,6 +17,7 @@ import type {
 import { machines, members, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
+import { binaryFor } from '../../../core/upgrade/binaries.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
 import { filterAbsentMachines, nextMissedBinaryStep } from '../../../core/upgrade/missed-binary.ts'
@@ -336,10 +337,13 @@ export class UpgradeController {
   /** A machine that does not answer counts as `working`, and after `silentMsMax` as `failed`. */
   async #requestBinary(
     { to, attempt, source }: Pick<UpgradeRecord, 'to' | 'attempt' | 'source'>,
-    { id, name }: UpgradeMachine,
+    { id, name, architecture }: UpgradeMachine,
     all: readonly UpgradeMachine[],
   ): Promise<UpgradeResponse> {
     const { clock } = this.#options.context
+    const binary = binaryFor(to, architecture)
+    // See `hasTargetBinary`.
+    if (binary === undefined) return { state: 'done', reason: '' }
     if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
       this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
     // Workers are not used as sources: a restricted worker cannot read the record that names the binary to send.
@@ -347,7 +351,7 @@ export class UpgradeController {
     // A member that is not upgraded yet may have the binary too: in a rollback, as `jangada.previous`.
     const candidates = [...others.filter((each) => each.isUpgraded), ...others]
     const sources = [...new Set([source, ...candidates.map((each) => each.id)])]
-    const request = { sha256: to.sha256, size: to.size, attempt }
+    const request = { sha256: binary.sha256, size: binary.size, attempt }
     try {
       const response = await this.#options.upgradeMachine(machineId(id), {
         ...request,

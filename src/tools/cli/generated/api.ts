@@ -1431,6 +1431,8 @@ export interface ImagePlanResponse {
     name: string
     role: 'leader' | 'voter' | 'standby' | 'worker'
     status: 'ready' | 'off' | 'lost'
+    /** The architecture of its processor. */
+    architecture: 'amd64' | 'arm64'
     /** The version that the machine runs now. */
     version: string
     /** The machine runs the new release. */
@@ -1452,6 +1454,8 @@ export interface ImageRow {
   version: string
   /** The version of its kernel. */
   kernel: string
+  /** The architecture of the machines that boot it. */
+  architecture: 'amd64' | 'arm64'
   /** The digest of the archive that it was imported from. */
   sha256: string
   /** The size of its files. */
@@ -3245,7 +3249,7 @@ export interface RegistryRow {
 /** A `jangada` binary, or a system image. */
 export interface Release {
   /**
-   * The digest of the binary, or of the root image in a system image.
+   * The digest of the first binary, or of the root image in a system image.
    * @pattern ^[0-9a-f]{64}$
    */
   sha256: string
@@ -3269,6 +3273,21 @@ export interface Release {
    * @min 0
    */
   featureLevel: number
+  /**
+   * The binary for each architecture. Absent for a system image.
+   * @maxItems 8
+   */
+  binaries?: readonly {
+    architecture: 'amd64' | 'arm64'
+    /** @pattern ^[0-9a-f]{64}$ */
+    sha256: string
+    /** @min 0 */
+    size: number
+    /** @maxLength 1024 */
+    version: string
+    /** @min 0 */
+    featureLevel: number
+  }[]
 }
 
 export interface RemoveMachineRequest {
@@ -4413,6 +4432,8 @@ export interface UpgradeMachine {
   name: string
   role: 'leader' | 'voter' | 'standby' | 'worker'
   status: 'ready' | 'off' | 'lost'
+  /** The architecture of its processor. */
+  architecture: 'amd64' | 'arm64'
   /** The version that the machine runs now. */
   version: string
   /** The machine runs the new release. */
@@ -6124,18 +6145,20 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/upgrade`, query })
   }
 
-  /** Upgrades all machines to the jangada binary in the body. */
+  /** Upgrades all machines to the jangada binaries in the body: one for each architecture, concatenated. */
   startUpgrade(
     body: AsyncIterable<Uint8Array>,
     query: Loose<{
-      /** The SHA-256 of the body, in lower-case hex. */
+      /**
+       * The SHA-256 of each binary in the body, in lower-case hex, separated by commas.
+       * @maxLength 1024
+       */
       sha256: string
       /**
-       * The size of the body, in bytes.
-       * @min 1
-       * @max 2147483648
+       * The size of each binary in the body, in bytes, separated by commas.
+       * @maxLength 1024
        */
-      size: number
+      size: string
       /**
        * The pause between upgrading one machine and the next, in milliseconds.
        * @min 0

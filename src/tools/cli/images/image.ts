@@ -10,6 +10,7 @@ import { pack } from './pack.ts'
 
 const columns: readonly Column<ImageRow>[] = [
   { name: 'name', cell: ({ name }) => name },
+  { name: 'arch', cell: ({ architecture }) => architecture },
   { name: 'version', cell: ({ version }) => version },
   { name: 'kernel', cell: ({ kernel }) => kernel },
   { name: 'size', cell: ({ bytes }) => sizeText(bytes) },

@@ -24,7 +24,8 @@ export const importImage = defineCommand({
       })
       .example('$0 boot image import jangada-image.tar.zst --sha256 9f86…', '')
       .epilogue(
-        'The image is refused if its SHA-256 does not match. All boot nodes copy the image from this node. If ' +
+        'An arm64 image is stored as NAME-arm64, and never replaces the amd64 image. ' +
+          'The image is refused if its SHA-256 does not match. All boot nodes copy the image from this node. If ' +
           'the node is not running yet, it finds the image in the state directory when it starts.',
       ),
   handler: async (args) => {

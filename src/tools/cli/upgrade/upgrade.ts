@@ -1,8 +1,10 @@
 import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { machinesWithBinary, readBinaryInfo } from '../../../base/machines/binaries.ts'
 import {
   imageContentOf,
   type ImageManifest,
+  imageNameFor,
   rootImageOf,
 } from '../../../base/machines/image-manifest.ts'
 import type {
@@ -12,8 +14,8 @@ import type {
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { duration, tableOptions, text } from '../options.ts'
-import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { duration, tableOptions, text, words } from '../options.ts'
+import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
 
 type MachineRow = UpgradeResponse['machines'][number]
 
@@ -24,11 +26,14 @@ const pollMs = 500
  */
 const silentMsMax = 90_000
 
-const columnsFor = ({ upgrade }: UpgradeResponse): readonly Column<MachineRow>[] => [
+const columnsFor = ({
+  upgrade,
+}: Pick<UpgradeResponse, 'upgrade'>): readonly Column<MachineRow>[] => [
   { name: 'machine', cell: ({ name }) => name },
   { name: 'role', cell: ({ role }) => role },
   { name: 'version', cell: ({ version }) => version },
   { name: 'state', cell: (row) => describeState(row, upgrade) },
+  { name: 'arch', isExtra: true, cell: ({ architecture }) => architecture },
   { name: 'id', isExtra: true, cell: ({ id }) => id },
 ]
 
@@ -52,16 +57,12 @@ const followOptions = {
 } as const
 
 const start = defineCommand({
-  command: 'start <file>',
+  command: 'start <files..>',
   aliases: '$0',
-  describe: 'Upgrade the machines to the jangada binary or the system image in a file',
+  describe: 'Upgrade the machines to a jangada binary for each architecture, or to a system image',
   builder: (yargs) =>
     yargs
-      .positional('file', {
-        type: 'string',
-        demandOption: true,
-        describe: 'The new binary or system image',
-      })
+      .positional('files', words('The new binary for each architecture, or one system image'))
       .options({
         sha256: text('SHA-256 of the file (default: from SHA256SUMS in the same directory)'),
         name: text('The system image to replace (default: the name stored in the file)'),
@@ -71,38 +72,96 @@ const start = defineCommand({
       })
       .example([
         ['$0 cluster upgrade release/jangada', ''],
+        ['$0 cluster upgrade release/jangada release/jangada-arm64', ''],
         ['$0 cluster upgrade ./jangada --sha256 9f86… --yes', ''],
         ['$0 cluster upgrade release/jangada-image.tar.zst', ''],
       ])
       .epilogue(
         'With a binary, the nodes restart one after the other, and containers keep running. If the ' +
           'new binary does not work on a machine, that machine rolls back, and the upgrade stops. ' +
+          'If no machine has the architecture of a binary, the cluster stores it, so that such machines can boot. ' +
           'With a system image, the netbooted machines are drained and rebooted one after the other. ' +
           'If a machine does not come back with the image, the upgrade stops.',
       ),
   handler: async (args) => {
-    const { environment, file, yes: isConfirmed = false, interval } = args
-    const sha256 = await checkDigest(args, file, args.sha256)
-    const node = openNode(args)
-    const manifest = await environment.readImageManifest(file)
-    const image = manifest && toNewImage(manifest, args.name)
-    if (image === undefined && args.name !== undefined) {
-      throw usageError(`--name is only for system images, and ${file} is not one`)
+    const { environment } = args
+    if (args.files.length > 1 && args.sha256 !== undefined)
+      throw usageError('--sha256 is for one file', 'put SHA256SUMS in the directory of the files')
+    const files: CheckedFile[] = []
+    for (const path of args.files) {
+      const digest = await checkDigest(args, path, args.sha256)
+      const manifest = await environment.readImageManifest(path)
+      if (manifest === undefined) files.push({ path, ...digest })
+      else if (args.files.length === 1)
+        return upgradeImage(args, { path, ...digest }, toNewImage(manifest, args.name))
+      else
+        throw usageError(
+          `${path} is a system image`,
+          'upgrade each image with a command of its own',
+        )
     }
-    environment.stderr(describeMissedMachines(await node.getUpgrade(), image?.name))
-    if (!isConfirmed) {
-      if (image === undefined) await showBinaryPlan(args, node, file, sha256)
-      else await showImagePlan(args, node, image, sha256)
-      return
-    }
-    const { bytes, chunks } = await environment.openFile(file)
-    const response =
-      image === undefined
-        ? await node.startUpgrade(chunks, { sha256, interval, size: bytes })
-        : await node.startImageUpgrade(chunks, { sha256, interval, name: image.name })
-    await follow(args, node, response, args.block)
+    if (args.name !== undefined)
+      throw usageError(`--name is only for system images, and ${args.files[0]} is not one`)
+    return upgradeBinaries(args, files)
   },
 })
+
+interface CheckedFile {
+  readonly path: string
+  readonly sha256: string
+  readonly size: number
+}
+
+type StartArguments = GlobalArguments &
+  TableArguments & {
+    readonly yes: boolean | undefined
+    readonly interval: number | undefined
+    readonly block: boolean
+  }
+
+async function upgradeImage(
+  args: StartArguments,
+  { path, sha256 }: CheckedFile,
+  image: NewImage,
+): Promise<void> {
+  const { environment, interval } = args
+  const node = openNode(args)
+  environment.stderr(describeMissedMachines(await node.getUpgrade(), image.name))
+  if (args.yes !== true) return showImagePlan(args, node, image, sha256)
+  const { chunks } = await environment.openFile(path)
+  const response = await node.startImageUpgrade(chunks, { sha256, interval, name: image.name })
+  return follow(args, node, response, args.block)
+}
+
+async function upgradeBinaries(args: StartArguments, files: readonly CheckedFile[]): Promise<void> {
+  const { environment, interval } = args
+  const node = openNode(args)
+  const read = async function* (some: readonly CheckedFile[]): AsyncGenerator<Uint8Array> {
+    for (const { path } of some) yield* (await environment.openFile(path)).chunks
+  }
+  const binaries = await Promise.all(files.map((file) => readBinaryInfo(read([file]))))
+  const machines = machinesWithBinary(
+    binaries,
+    (await node.getUpgrade({ plan: 'binary' })).machines,
+  )
+  const sha256 = files.map((file) => file.sha256).join()
+  const plan = { version: binaries[0]?.version ?? '', sha256, machines }
+  const upload = () =>
+    node.startUpgrade(read(files), { sha256, interval, size: files.map(({ size }) => size).join() })
+  if (machines.length > 0) {
+    environment.stderr(describeMissedMachines(await node.getUpgrade(), undefined))
+    return args.yes === true
+      ? follow(args, node, await upload(), args.block)
+      : showBinaryPlan(args, plan)
+  }
+  if (args.yes === true) await upload()
+  const what = `the ${binaries[0]?.architecture} binary of ${plan.version} for its boot nodes`
+  const result =
+    args.yes === true
+      ? `the cluster has stored ${what}`
+      : `the cluster would store ${what}, and no node would restart\nnext: the same command with --yes`
+  return printResult(args, plan, `${result}\n`)
+}
 
 /**
  * Returns a warning if the last image upgrade missed machines that were down. Normally they are upgraded when they
@@ -136,22 +195,24 @@ interface NewImage {
 function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
   const root = rootImageOf(manifest)
   if (root !== undefined)
-    return { name, version: manifest.version, root, content: imageContentOf(manifest) }
+    return {
+      name: imageNameFor(name, manifest.architecture),
+      version: manifest.version,
+      root,
+      content: imageContentOf(manifest),
+    }
   throw usageError(
     'this is not a Jangada system image: its machines do not join the cluster',
     'import it with "jangada boot image import", and reboot its machines',
   )
 }
 
-/**
- * Checks the file's SHA-256 against `expected`, or else against the checksum file next to it. Resolves with the
- * SHA-256.
- */
+/** Checks the file's SHA-256 against `expected`, or else against the checksum file next to it. */
 async function checkDigest(
   { environment }: Pick<GlobalArguments, 'environment'>,
   file: string,
   expected: string | undefined,
-): Promise<string> {
+): Promise<Omit<CheckedFile, 'path'>> {
   const slash = file.lastIndexOf('/')
   const sums = `${file.slice(0, slash + 1)}SHA256SUMS`
   const wanted =
@@ -165,8 +226,8 @@ async function checkDigest(
       'use --sha256 HASH, with the hash that the publisher of the release gives',
     )
   }
-  const { sha256 } = await environment.openBinary(file)
-  if (sha256 === wanted) return sha256
+  const { sha256, size } = await environment.digestOfFile(file)
+  if (sha256 === wanted) return { sha256, size }
   throw new JangadaError('JGD_DIGEST_MISMATCH', `${file} has sha256 ${sha256}, not ${wanted}`, {
     hint: 'download the file again',
   })
@@ -179,20 +240,17 @@ const findDigest = (sums = '', file: string, slash: number): string | undefined 
     .find((line) => line.slice(66) === file.slice(slash + 1))
     ?.slice(0, 64)
 
-async function showBinaryPlan(
+function showBinaryPlan(
   args: GlobalArguments & TableArguments,
-  node: NodeClient,
-  file: string,
-  sha256: string,
-): Promise<void> {
+  plan: { readonly version: string; readonly machines: readonly MachineRow[] },
+): void {
   const { environment, json } = args
-  const { machines } = await node.getUpgrade({ plan: 'binary' })
-  const version = await (await environment.openBinary(file)).readVersion()
+  const { version, machines } = plan
   if (json) {
-    printJson(environment, { version, sha256, machines })
+    printJson(environment, plan)
     return
   }
-  const columns = columnsFor({ upgrade: null, machines }).filter(({ name }) => name !== 'state')
+  const columns = columnsFor({ upgrade: null }).filter(({ name }) => name !== 'state')
   printTable(args, columns, machines)
   environment.printLines([
     `${countText(machines.length, 'machine')} would change to ${version}, one after the other, in this order`,
@@ -234,7 +292,7 @@ async function showImagePlan(
     return
   }
   const columns: readonly Column<PlanRow>[] = [
-    ...columnsFor({ upgrade: null, machines }).filter((column) => column.name !== 'state'),
+    ...columnsFor({ upgrade: null }).filter((column) => column.name !== 'state'),
     { name: 'plan', cell: describePlan },
   ]
   printTable(args, columns, machines, `no machine runs the image ${name}`)
