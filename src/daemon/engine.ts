@@ -96,6 +96,7 @@ export function openEngine(
       loadImage: (...args) => archives.load(...args),
     },
     builds: new Builds({
+      architecture: ownArchitecture(),
       blobs,
       archives,
       images: {
@@ -106,7 +107,6 @@ export function openEngine(
     }),
     peerImages: new PeerImages({
       ...node,
-      architecture: ownArchitecture(),
       images: containers,
       archives,
     }),

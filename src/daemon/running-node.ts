@@ -278,13 +278,13 @@ export class RunningNode {
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndDependencies(nodeMetrics),
-      ...{ bootId, key, disk, streams, blobs },
+      ...{ bootId, key, disk, streams, blobs, metrics: metricsRegistry.metrics },
+      resolveImage: (...args) => engine.containers.resolveImage(...args),
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
       address: this.#addressSource(await readSavedAddress(disk)),
       agent: () => this.#agent,
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
-      metrics: metricsRegistry.metrics,
       methods: this.#methods([nodeCalls, blobs, engine.peerImages, volumes, backups, nodeMetrics]),
       power: { ...nodeCalls.api, machinePower: this.#power, askBmc: this.#bmcs.ask },
       onFatal: (reason) => this.#exitAfterFailure(reason),

@@ -134,6 +134,7 @@ export interface ClusterCoreOptions extends Pick<
   AutoscalingOptions,
   'urlReader' | 'metricsHistory'
 > {
+  readonly resolveImage: LeaderControllersOptions['resolveImage']
   readonly clusterId: ClusterId
   readonly machineId: MachineId
   /** Whether this machine was allowed to become a voter when it joined. The records have the current value. */
@@ -779,6 +780,7 @@ export class ClusterCore {
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealKeysForNewVoter: (machine) => this.#sealKeysForNewVoter(machine),
+      resolveImage: this.#options.resolveImage,
       autoscaling: this.autoscaling,
       certificates: { acme, crypto, clusterKeys: this.enrol.clusterKeys },
       jobs: this.jobs,

@@ -53,6 +53,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
       blobs: memoryBlobs(),
       agent: () => undefined,
       urlReader: networkUrlReader(),
+      resolveImage: () => Promise.reject(new Error('this test has no registry')),
       metricsHistory: { latestUsage: async () => [], recordUrlValue: () => undefined },
       webPort: 7380,
       clusterId: cluster.clusterId,

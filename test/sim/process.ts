@@ -194,7 +194,6 @@ export class SimulatedProcess {
     this.#peerImages = new PeerImages({
       ...options,
       machineId: options.machine.id,
-      architecture: options.architecture,
       core: () => this.#core!,
       images: options.containers,
       log: this.#log,
@@ -472,6 +471,7 @@ export class SimulatedProcess {
       memberSizes,
       streams: this.#streams,
       ...{ notifier, urlReader, acme, blobs: this.blobs, metricsHistory: this.#metrics.history },
+      resolveImage: (...args) => this.#options.containers.resolveImage(...args),
       webPort: 7380,
       broadcasts: simulatedBroadcasts(endpoints, machine.host, () => this.#isAlive),
       clock,

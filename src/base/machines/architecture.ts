@@ -12,3 +12,7 @@ const aliases: Readonly<Record<Architecture, readonly string[]>> = {
 /** Reads a name in any of the usual spellings. Undefined for another architecture. */
 export const parseArchitecture = (name: string): Architecture | undefined =>
   architectures.find((each) => each === name || aliases[each].includes(name))
+
+/** Reads a platform of Docker, such as `linux/arm64/v8` or `amd64`, without its variant. Undefined for another platform. */
+export const parsePlatform = (platform: string): Architecture | undefined =>
+  parseArchitecture(platform.toLowerCase().replace(/^linux\/|\/v?\d[\d.]*$/g, ''))

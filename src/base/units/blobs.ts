@@ -2,6 +2,7 @@
  * A blob is a tar archive that the cluster stores by its SHA-256: files that a container mounts, or an image that the
  * cluster has built. This file defines how unit files refer to blobs.
  */
+import { type Architecture, parseArchitecture } from '../machines/architecture.ts'
 
 /** `--mount type=blob,source=DIGEST,target=PATH[,readonly]` */
 export interface BlobMount {
@@ -29,8 +30,14 @@ export const digestOfCopy = (copy: string): string =>
 const blobRegistry = 'blob.jangada.invalid'
 
 /** The name of the container image that is stored in the blob `digest`. `name` is only there for readability. */
-export const blobImageName = (name: string, digest: string): string =>
-  `${blobRegistry}/${name}:${digest}`
+export const blobImageName = (name: string, architecture: Architecture, digest: string): string =>
+  `${blobRegistry}/${architecture}/${name}:${digest}`
+
+/** The architecture in a `blobImageName`. Undefined for another name. */
+export function architectureOfBuiltImage(image: string): Architecture | undefined {
+  const [registry, architecture = ''] = image.split('/')
+  return registry === blobRegistry ? parseArchitecture(architecture) : undefined
+}
 
 /**
  * The digest of the blob that holds the image. Undefined for an image of a registry. The name of a blob's image
@@ -43,7 +50,7 @@ export const blobOfImage = (image: string): string | undefined =>
 export const readableImageName = (image: string): string =>
   blobOfImage(image) === undefined
     ? image
-    : image.slice(blobRegistry.length + 1, image.lastIndexOf(':'))
+    : image.slice(image.lastIndexOf('/') + 1, image.lastIndexOf(':'))
 
 /** The owner and the permissions of a file. */
 export interface FileAccess {

@@ -2,6 +2,7 @@
  * The placement rules of a unit file (`[X-Fleet]`). `core/units` reads these rules,
  * and `core/placement` applies them.
  */
+import type { Architecture } from '../machines/architecture.ts'
 
 /** `Spread=@machine` spreads over machines instead of the values of a label. No label's name begins with `@`. */
 export const eachMachine = '@machine'
@@ -63,6 +64,10 @@ export interface PlacementRules {
   readonly group: string | undefined
   /** Set for a host unit, which runs under the machine's systemd and not in a container. */
   readonly needsSystemd?: true
+  /** The unit runs only on machines of these architectures. Absent means any. */
+  readonly architectures?: readonly Architecture[]
+  /** The leader is still asking the registry for the `architectures` of the unit's images. No file sets this. */
+  readonly awaitsImageCheck?: true
 }
 
 export const startConditionKinds = ['started', 'healthy', 'completed'] as const

@@ -15,7 +15,8 @@ const keysWithoutEffect: Readonly<Record<string, string>> = {
   isolation: 'only Windows has it',
   network: 'the build uses the default network of its engine',
   no_cache_filter: 'use no_cache, which applies to all stages',
-  platforms: 'the image is built for the platform of the machine that builds',
+  platforms:
+    'the image is built for the platform of the machine that builds, and runs only on that platform',
   provenance: 'the image gets no attestations',
   sbom: 'the image gets no attestations',
   shm_size: "the build has the engine's default",

@@ -1,4 +1,10 @@
 /** The keys that control a service's placement, replicas and lifecycle: `deploy`, `restart`, `scale`, `depends_on`. */
+import {
+  type Architecture,
+  architectures,
+  parseArchitecture,
+  parsePlatform,
+} from '../../base/machines/architecture.ts'
 import { serviceLabelPrefix } from '../../base/protocols/docker-api.ts'
 import { listNames } from '../../base/text/text.ts'
 import { parseNanoCpus } from '../units/docker-values.ts'
@@ -154,7 +160,8 @@ function readPreference({ plan }: ServiceContext, preference: Field): void {
 }
 
 /** As in Swarm, only the name of a label is case-sensitive. `machineResolver` finds the spelling of a value. */
-function readConstraint({ plan }: ServiceContext, field: Field): void {
+function readConstraint(context: ServiceContext, field: Field): void {
+  const { plan } = context
   const [, written = '', operator, value = ''] =
     /^\s*([^\s=!]+)\s*(==|!=)\s*(.*?)\s*$/.exec(field.text() ?? '') ?? []
   const [key, label] = [written.toLowerCase(), labelPattern.exec(written)?.[1]]
@@ -168,6 +175,7 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   else if (key === 'node.role')
     field.warnIfSet('the cluster chooses its voters itself, and all machines run units')
   else if (key === 'node.platform.os' && isSameValue(value, 'linux') === (operator === '==')) return
+  else if (key === 'node.platform.arch') readArchitecture(context, field, value, operator === '==')
   else if (key === 'node.hostname' || key === 'node.id') {
     if (operator === '!=') plan.excluded.machines.push(value)
     else plan.machine = replace(plan.machine)
@@ -179,6 +187,27 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
     field.error(
       `${written} is not supported: use node.labels.NAME, and set it with "jangada machine label"`,
     )
+}
+
+/** Swarm knows only the names of `uname -m`, such as `x86_64`. Jangada also takes those of images. */
+function readArchitecture(
+  context: ServiceContext,
+  field: Field,
+  value: string,
+  isEqual: boolean,
+): void {
+  const named = parseArchitecture(value.toLowerCase())
+  const [allowed, other] = architectures.filter((each) => (each === named) === isEqual)
+  if (allowed === undefined) field.error(`no machine is ${value}: expected x86_64 or aarch64`)
+  else if (other === undefined) requireArchitecture(context, field, allowed)
+}
+
+function requireArchitecture(context: ServiceContext, field: Field, wanted: Architecture): void {
+  const { architecture = wanted } = context.plan
+  if (architecture !== wanted)
+    field.error(`the service cannot require both ${architecture} and ${wanted}`)
+  context.plan.architecture = wanted
+  addFlag(context, field, 'platform', `linux/${wanted}`)
 }
 
 /**
@@ -285,7 +314,7 @@ export function readPullPolicy(context: ServiceContext): void {
     policy.warnIfSet('an image is pulled if missing, or at each "up" if the policy is "always"')
   }
   const platform = context.service.get('platform')
-  if (!/^linux\/(?:amd64|x86_64)$/.test(platform.text() ?? 'linux/amd64')) {
-    platform.warnIfSet('a container runs on the platform of its machine')
-  }
+  const architecture = parsePlatform(platform.text() ?? '')
+  if (architecture !== undefined) requireArchitecture(context, platform, architecture)
+  else platform.warnIfSet('a container runs on the platform of its machine, amd64 or arm64')
 }

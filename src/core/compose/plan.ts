@@ -1,4 +1,5 @@
 /** The plan of a project: the unit settings of each service, and the uploads and builds that the services need. */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { BlobSource } from '../../base/units/blobs.ts'
 import type { OverlayNetwork } from '../../base/network/overlay.ts'
 import type { StartCondition } from '../../base/units/placement-rules.ts'
@@ -34,6 +35,8 @@ export interface ServicePlan {
   group: string | undefined
   /** The name of an image, or how to build it. */
   image: string | BuildPlan
+  /** The one that `platform` or a constraint requires. */
+  architecture?: Architecture
   readonly flags: Flag[]
   command: readonly string[]
   /** The number of words at the start of `command` that come from `entrypoint`. */

@@ -120,10 +120,23 @@ export function taskObject(container: ClusterContainer) {
   }
 }
 
-export const nodeObject = ({ id, name, address, isReady, labels }: ClusterMachine) => ({
+/** Swarm uses the names of `uname -m`. */
+const kernelNames = { amd64: 'x86_64', arm64: 'aarch64' }
+
+export const nodeObject = ({
+  id,
+  name,
+  address,
+  architecture,
+  isReady,
+  labels,
+}: ClusterMachine) => ({
   ID: id,
   Spec: { Role: 'worker', Availability: 'active', Labels: labels },
-  Description: { Hostname: name },
+  Description: {
+    Hostname: name,
+    Platform: { Architecture: kernelNames[architecture], OS: 'linux' },
+  },
   Status: { State: isReady ? 'ready' : 'down', Addr: address },
 })
 

@@ -1,4 +1,5 @@
 /** The cluster as the read-only Docker API shows it (`docs/networks.md`, "Proxies that read labels"). */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { DescriptionRecord, EndpointRecord } from '../records/schemas/overlay.ts'
 
 export type Labels = Readonly<Record<string, string>>
@@ -36,6 +37,7 @@ export interface ClusterContainer
 
 export interface ClusterMachine extends Named {
   readonly address: string
+  readonly architecture: Architecture
   readonly isReady: boolean
 }
 

@@ -1,4 +1,5 @@
 /** The input of the scheduler. Plain data: the caller reads it from the store. */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity, Needs } from '../../base/units/resources.ts'
 import type { PlacementRules } from '../../base/units/placement-rules.ts'
@@ -19,6 +20,7 @@ export interface SchedulerMachine {
   /** `switchingOff`: the machine is ready, but gets no units. `off` and `waking`: its status is `lost`. */
   readonly power?: 'switchingOff' | 'off' | 'waking'
   readonly capacity: Capacity
+  readonly architecture: Architecture
   /** The machine can run host units: units that its systemd runs outside a container. */
   readonly hasSystemd?: true
   /** The paths of the machine's devices. Absent if they are unknown; see `constraints/devices.ts`. */

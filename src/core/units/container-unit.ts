@@ -1,5 +1,5 @@
 /** Parses a unit file as a container unit. If the file is invalid, returns every problem with its file and line. */
-import { blobOfImage } from '../../base/units/blobs.ts'
+import { architectureOfBuiltImage, blobOfImage } from '../../base/units/blobs.ts'
 import { noNeeds } from '../../base/units/resources.ts'
 import { readExtensionRules, readNeeds } from './sections/preferences.ts'
 import { phaseOfKey, readCommandLine, readContainerCommand, readSteps } from './commands.ts'
@@ -198,8 +198,10 @@ function readSpec(
   checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
+  const architecture = architectureOfBuiltImage(run.image ?? '') ?? run.architecture
   return {
     ...{ ...settings, ...untied },
+    placement: { ...settings.placement, ...(architecture && { architectures: [architecture] }) },
     runsAs: 'container',
     image: run.image ?? container.words.map(formatUnexpanded).join(' '),
     registries: registriesOf(run, steps, check.resolver, settings.environmentFiles.length > 0),

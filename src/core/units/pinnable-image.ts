@@ -1,7 +1,8 @@
-/** Decides whether a revision keeps the image that it first ran. */
+/** Finds the images of a unit that come from a registry, and decides whether a revision keeps the image that it first ran. */
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { isImageReference } from './docker/run.ts'
-import type { UnitSpec } from './types.ts'
+import { formatUnexpanded } from './syntax/words.ts'
+import type { ContainerUnitSpec, UnitSpec } from './types.ts'
 
 /**
  * The tag for which the unit's revision records a digest. Undefined if the image is exact already, depends on the machine
@@ -17,4 +18,14 @@ export function pinnableImageOf(spec: UnitSpec): string | undefined {
     steps.some(({ action }) => action.kind === 'pull') ||
     (pullPolicy === 'always' && project === undefined)
   return pullsAtEachStart ? undefined : image
+}
+
+/** The images of the container, its hooks and its pulls, except those that depend on the machine or are in no registry. */
+export function registryImagesOf({ image, steps, pullPolicy }: ContainerUnitSpec): string[] {
+  const others = steps.flatMap(({ action }) =>
+    'image' in action && action.image ? formatUnexpanded(action.image) : [],
+  )
+  return [...new Set(pullPolicy === 'never' ? [] : [image, ...others])].filter(
+    (each) => isImageReference(each) && blobOfImage(each) === undefined,
+  )
 }

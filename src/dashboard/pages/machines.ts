@@ -86,6 +86,7 @@ export function machinePage(page: MachinePage, frame: PageChrome): Markup {
           system && ` of ${sizeText(system.memoryBytes)}`,
         ),
         'In this state': system && age(system.sinceMs),
+        Architecture: system?.architecture,
         Version: system?.version,
         'Age of its system image': system?.imageDate && age(Date.parse(system.imageDate)),
         'Keeps its data': system && (system.hasDisk ? 'on a disk' : 'in memory'),

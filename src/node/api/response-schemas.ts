@@ -3,6 +3,7 @@
  * handlers and a component in the OpenAPI document.
  */
 import * as Type from 'typebox'
+import { architectures } from '../../base/machines/architecture.ts'
 import { authorKinds } from '../../base/author.ts'
 import { architectures } from '../../base/machines/architecture.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
@@ -362,6 +363,7 @@ const machineDetailsSchema = namedSchema('MachineDetails', 'A machine of the clu
   ),
   statusSinceMs: time('When the status last changed.'),
   version: nodeResponseSchema.properties.version,
+  architecture: oneOf(architectures, 'The architecture of its processors.'),
   cpus: integer('The number of processors.'),
   memoryBytes: integer('The size of the memory.'),
   durable: boolean("The machine's state survives a restart."),
@@ -495,6 +497,9 @@ const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` sect
     integer("The maximum number of the template's instances on one machine."),
   ),
   group: omissible(string('The units of one group are placed on one machine.')),
+  architectures: Type.Optional(
+    list(Type.Enum(architectures), 'The unit runs only on machines of these architectures.'),
+  ),
   needsSystemd: flag('The unit is a host unit.'),
 })
 

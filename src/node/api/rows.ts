@@ -120,6 +120,7 @@ export function machineDetails(records: ClusterRecords, view: MemberView): Machi
     return {
       ...row,
       ...details,
+      architecture: machine.architecture,
       disks: machine.disks ?? [],
       role: roles.get(row.id) ?? 'worker',
       capacity: amounts(capacityOf(machine)),

@@ -1,4 +1,5 @@
 /** Builds an image on this machine's engine, from a build context in a blob, and stores the image as a blob. */
+import type { Architecture } from '../../base/machines/architecture.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
 import type { Images, PullLimits } from '../../ports/engine/images.ts'
@@ -20,9 +21,19 @@ export interface BuildRequest extends BuildOptions {
   readonly baseImages: readonly string[]
   /** Pull the base images even if the engine has them. */
   readonly pullsAlways: boolean
+  /** The architecture that the image must have. */
+  readonly architecture?: Architecture
+}
+
+export interface BuiltImage {
+  /** The digest of the blob with the image. */
+  readonly digest: string
+  readonly architecture: Architecture
 }
 
 export interface BuildsOptions {
+  /** That of this machine. */
+  readonly architecture: Architecture
   readonly blobs: Pick<Blobs, 'read' | 'receive'>
   readonly archives: Pick<ImageArchives, 'build' | 'save'>
   readonly images: Pick<Images, 'imageId' | 'pull' | 'removeImage'>
@@ -38,7 +49,7 @@ export class Builds {
   }
 
   /**
-   * Builds the image, stores it as a blob, and resolves with the digest of that blob.
+   * Builds the image, and stores it as a blob.
    * `print` gets each line of output, and the build waits for each call to resolve.
    * Rejects with JGD_BUILD_FAILED, JGD_ENGINE_DOWN, JGD_OVERLOADED, or like `Blobs.receive`.
    */
@@ -46,19 +57,24 @@ export class Builds {
     request: BuildRequest,
     print: (line: string) => Promise<void>,
     signal: AbortSignal,
-  ): Promise<string> {
+  ): Promise<BuiltImage> {
+    const { architecture, blobs, archives, images } = this.#options
+    if ((request.architecture ?? architecture) !== architecture) {
+      throw new JangadaError('JGD_BUILD_FAILED', `this node builds only for ${architecture}`, {
+        hint: `use a member that is ${request.architecture}: --endpoint. Or push the image to a registry`,
+      })
+    }
     if (this.#runningCount >= buildsMax) {
       throw new JangadaError('JGD_OVERLOADED', `this node already runs ${buildsMax} builds`, {
         hint: 'try again later, or use another node: --endpoint',
       })
     }
-    const { blobs, archives, images } = this.#options
     this.#runningCount += 1
     try {
       for (const image of request.baseImages) await this.#pull(image, request, print, signal)
       const id = await this.#build(request, print, signal)
       try {
-        return await blobs.receive(archives.save(id, signal))
+        return { digest: await blobs.receive(archives.save(id, signal)), architecture }
       } finally {
         // The removal keeps BuildKit's cache, and does nothing if the image is tagged or in use.
         await images.removeImage(id, []).catch(() => undefined)

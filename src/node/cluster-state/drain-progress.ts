@@ -1,4 +1,5 @@
 /** Finds the units that must leave a machine before an upgrade reboots it, and the units that cannot move. */
+import { architectures } from '../../base/machines/architecture.ts'
 import { Availability } from '../../core/placement/availability.ts'
 import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
 import { schedulerStateYielding } from '../../core/placement/scheduler-state.ts'
@@ -121,6 +122,8 @@ function hasPlacementConstraints(unit: UnitRecord): boolean {
     rules.machineId !== undefined ||
     rules.excludedMachineIds.length + rules.excludedMetadata.length > 0 ||
     rules.group !== undefined ||
+    (rules.architectures ?? unit.imageArchitectures ?? architectures).length <
+      architectures.length ||
     rules.maxPerMachine !== undefined ||
     needs.devices !== undefined ||
     lists.some(({ length }) => length > 0)

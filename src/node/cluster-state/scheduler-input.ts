@@ -27,6 +27,7 @@ import type {
   UnitRecord,
   VolumeRecord,
 } from '../../core/records/schemas/unit.ts'
+import { ArchitectureMix } from './architecture-mix.ts'
 import { splitKey, placementKeyOf } from './placement-keys.ts'
 import {
   type DrainDeadline,
@@ -34,7 +35,7 @@ import {
   toSchedulerPlacement,
   withHistory,
 } from './scheduler-items.ts'
-import { movesInTurn, schedulerUnitOf } from './unit-files.ts'
+import { movesInTurn, needsImageCheck, schedulerUnitOf } from './unit-files.ts'
 
 /** Finds the records that affect placement. */
 export interface RecordLookup {
@@ -90,6 +91,8 @@ export class SchedulerInput {
   readonly #locks = new Pairs()
   /** Pairs each group with its units, including unloaded units. */
   readonly #groupMembers = new Pairs()
+  /** Only the leader waits for the check of an image, so it stays empty in a preview. */
+  readonly #mix = new ArchitectureMix()
   /**
    * The changes that are not converted yet: names of units, ids of machines, placement keys, and volumes as
    * `volume/machine`.
@@ -125,6 +128,8 @@ export class SchedulerInput {
 
   machineChanged(id: string): void {
     this.#changed.machines.add(id)
+    if (this.#leader !== undefined && this.#mix.update(id, this.#records.machine(id)))
+      for (const name of this.#units.keys()) this.#changed.units.add(name)
   }
 
   /** Reports that the unit's record or its crash record has changed. */
@@ -191,10 +196,18 @@ export class SchedulerInput {
     return taken === 0 ? undefined : lists
   }
 
+  /** The first placement may tie a unit to its machine by a volume, so it must not be a guess. */
+  #withImageCheck(record: UnitRecord): SchedulerUnit | undefined {
+    const unit = schedulerUnitOf(record)
+    return unit && this.#mix.isMixed && needsImageCheck(record)
+      ? { ...unit, rules: { ...unit.rules, awaitsImageCheck: true } }
+      : unit
+  }
+
   #convertUnit(name: string, wallMs: number, lists: ChangeLists): void {
     const record = this.#records.unit(name)
     const isExcluded = this.#leader?.isExcluded(name) === true
-    const parsed = record === undefined || isExcluded ? undefined : schedulerUnitOf(record)
+    const parsed = record === undefined || isExcluded ? undefined : this.#withImageCheck(record)
     const crash = this.#records.crash(name)
     const unit = parsed && record && this.#withLock(withHistory(parsed, record, crash, wallMs))
     const previous = this.#units.get(name)

@@ -122,6 +122,7 @@ export function toSchedulerMachine(
       power: status === 'ready' ? 'switchingOff' : power.state === 'waking' ? 'waking' : 'off',
     }),
     capacity: capacityOf(record),
+    architecture: record.architecture,
     ...(record.hasSystemd && { hasSystemd: true }),
     ...(record.devices && { devices: record.devices }),
     ...conditionsOf(record),

@@ -24,7 +24,7 @@ import { listUnits, readFile } from './units.ts'
 import { type RolloutRules } from '../../core/rollout/types.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
-import { pinnableImageOf } from '../../core/units/pinnable-image.ts'
+import { pinnableImageOf, registryImagesOf } from '../../core/units/pinnable-image.ts'
 
 /** The facts in a unit's file that placement and the API need. */
 export interface UnitFile {
@@ -33,6 +33,8 @@ export interface UnitFile {
   /** See `ContainerUnitSpec.image`. */
   readonly image: string
   readonly registries: ContainerUnitSpec['registries']
+  /** The images that decide the unit's architectures, because its file does not. Absent instead of empty. */
+  readonly imagesToCheck?: readonly string[]
   readonly needs: Needs
   /** See `ContainerUnitSpec.hasPerMachineVolume`. */
   readonly hasPerMachineVolume?: true
@@ -155,9 +157,11 @@ function toUnitFile(parsed: ParseResult): UnitFile {
   const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
   const { overlay, forwardedPorts, update, registries, volumePolicy } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
+  const imagesToCheck = placement.architectures ? [] : registryImagesOf(parsed.spec)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
     ...{ image, registries, needs, secrets, blobs },
+    ...(imagesToCheck.length > 0 && { imagesToCheck }),
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(volumePolicy && { volumePolicy }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
@@ -221,6 +225,12 @@ export function pinnableImageIn(service: string, file: string): string | undefin
   return parsed.ok ? pinnableImageOf(parsed.spec) : undefined
 }
 
+/** Whether the rollout controller adds `imageArchitectures` to the unit, once the cluster has several architectures. */
+export const needsImageCheck = (unit: UnitRecord): boolean =>
+  unit.revision !== undefined &&
+  unit.imageArchitectures === undefined &&
+  unitFileOf(unit).imagesToCheck !== undefined
+
 export function forgetUnitFile(name: string): void {
   parsedFiles.delete(name)
 }
@@ -233,7 +243,11 @@ export function schedulerUnitOf(record: UnitRecord): SchedulerUnit | undefined {
   const { needs, rules, job } = unitFileOf(record)
   const parsed = parseUnitName(record.name)
   if (rules === undefined || !parsed.ok || parsed.name.kind === 'template') return undefined
-  const unit = { name: unitName(record.name), wanted: record.desired !== 'inactive', rules, needs }
+  const { imageArchitectures: architectures } = record
+  const unit = {
+    ...{ name: unitName(record.name), wanted: record.desired !== 'inactive', needs },
+    rules: architectures === undefined ? rules : { architectures, ...rules },
+  }
   return job === undefined ? unit : { ...unit, isJobInstance: true }
 }
 

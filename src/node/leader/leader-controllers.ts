@@ -2,6 +2,7 @@
  * The leader's controllers, from its election to the end of its term. They start after this member has
  * applied an entry of its own term, so that no controller acts on stale state.
  */
+import type { Containers } from '../../ports/engine/containers.ts'
 import { describeError } from '../../base/errors.ts'
 import type { MachineId, Term } from '../../base/ids.ts'
 import type { HeartbeatTable } from '../../core/liveness/heartbeat-table.ts'
@@ -59,6 +60,7 @@ export interface LeaderControllersOptions extends BackupControllerOptions {
   /** Re-encrypts unit secrets and registry credentials for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
+  readonly resolveImage: Containers['resolveImage']
   readonly autoscaling: Autoscaling
   readonly certificates: CertificatePorts
   readonly jobs: Jobs
@@ -199,11 +201,11 @@ export class LeaderControllers {
     clocks: MemberClocks,
     sources: Omit<AlertSources, 'certificates'>,
   ): void {
-    const { context, autoscaling, jobs, send, connections, peerPort } = this.#options
+    const { context, autoscaling, jobs, send, connections, peerPort, resolveImage } = this.#options
     moveFloatingAddresses(context, leaderTerm)
     const model = new ClusterModel()
     new OverlayController(context, leaderTerm, model).start()
-    new RolloutController(context, leaderTerm, model).start()
+    new RolloutController({ ...context, resolveImage }, leaderTerm, model).start()
     new ProxyController(context, leaderTerm, model).start()
     void model.follow({ ...context, signal: leaderTerm.signal })
     autoscaling.lead(context, leaderTerm)

@@ -55,9 +55,7 @@ const pauseAfterFailureMs = 10_000
 
 const imageName = Type.String({ minLength: 1, maxLength: 512 })
 const checkLocate = checker(Type.Object({ name: imageName }))
-const checkRead = checker(
-  Type.Object({ name: imageName, id: Type.String(), architecture: Type.String() }),
-)
+const checkRead = checker(Type.Object({ name: imageName, id: Type.String() }))
 const checkSources = checker(
   Type.Array(
     Type.Object({
@@ -81,8 +79,6 @@ interface ClusterAccess {
 
 export interface PeerImagesOptions {
   readonly machineId: string
-  /** Images are copied only between machines with the same value, such as `amd64`. */
-  readonly architecture: string
   /** Called only after the node has started. */
   readonly core: () => ClusterAccess
   readonly images: Pick<Images, 'imageId' | 'images' | 'diskSpace'>
@@ -204,7 +200,7 @@ export class PeerImages {
     name: string,
     options: CopyOptions,
   ): Promise<void> {
-    const { core, archives, architecture, clock } = this.#options
+    const { core, archives, clock } = this.#options
     const sourceName = core().machine(machine)?.name ?? machine
     const timeout = new AbortController()
     const signal = AbortSignal.any([options.signal, timeout.signal])
@@ -215,7 +211,7 @@ export class PeerImages {
     let silence = abortAfter(idleTimeoutMs)
     async function* archive(): AsyncGenerator<Uint8Array> {
       let bytes = 0
-      const items = calls.streamingCall('image.read', { name, id, architecture }, signal)
+      const items = calls.streamingCall('image.read', { name, id }, signal)
       for await (const chunk of onlyBytes(items)) {
         // Time spent waiting for the local engine to read a chunk does not count as silence.
         silence.cancel()
@@ -259,6 +255,7 @@ export class PeerImages {
     if (source === undefined || receiver === undefined || sourceId === receiverId) return false
     return (
       source.status === 'ready' &&
+      source.architecture === receiver.architecture &&
       !this.#isRestricted(source) &&
       Object.entries(source.metadata).every(
         ([label, value]) => !isRestrictedLabel(label) || receiver.metadata[label] === value,
@@ -284,12 +281,10 @@ export class PeerImages {
   }
 
   async *#send(body: unknown, receiver: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { machineId, architecture, clock } = this.#options
+    const { machineId, clock } = this.#options
     const request = checkRead(body)
     if (!this.#maySend(machineId, receiver))
       throw new JangadaError('JGD_FORBIDDEN', 'this machine may not send its images to yours')
-    if (request.architecture !== architecture)
-      throw new JangadaError('JGD_NOT_FOUND', `this machine has images for ${architecture}`)
     await this.#requireMayRead(request.name, receiver)
     yield* this.#transfers.send(receiver, () =>
       new Throttle(clock).read(this.#save(request), signal),

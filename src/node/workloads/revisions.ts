@@ -41,7 +41,7 @@ export async function findNewestImages(
   const waiting = [...new Set(tags.map(({ tag }) => tag))]
   const resolveWaiting = async (): Promise<void> => {
     for (let tag = waiting.pop(); tag !== undefined; tag = waiting.pop())
-      digests.set(tag, await context.resolveImage(tag, resolveMs))
+      digests.set(tag, (await context.resolveImage(tag, resolveMs)).digest)
   }
   await Promise.all(Array.from({ length: concurrentResolvesMax }, resolveWaiting)).catch(
     (error: unknown) => {

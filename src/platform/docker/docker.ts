@@ -17,7 +17,12 @@ import type {
   VolumeFacts,
 } from '../../ports/engine/containers.ts'
 import type { ResourceUsage } from '../../ports/usage.ts'
-import type { DiskSpace, ImageFacts, PullOptions } from '../../ports/engine/images.ts'
+import type {
+  DiskSpace,
+  ImageFacts,
+  PullOptions,
+  RegistryImage,
+} from '../../ports/engine/images.ts'
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { abortAfter, DockerConnection } from './connection.ts'
 import { configuresLogging, outputLimit } from '../engine/container-output.ts'
@@ -433,7 +438,7 @@ class DockerEngine implements Containers {
     return this.#images.imageNames(reference)
   }
 
-  resolveImage(reference: string, limitMs: number): Promise<string> {
+  resolveImage(reference: string, limitMs: number): Promise<RegistryImage> {
     return this.#images.resolve(reference, limitMs)
   }
 

@@ -1,9 +1,10 @@
 /** The images of a Docker engine, and the disk space that they use. */
 import path from 'node:path'
 import type Docker from 'dockerode'
+import { architectures } from '../../base/machines/architecture.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { dockerHub, registryOfImage } from '../../base/units/registry-name.ts'
-import type { DiskSpace, ImageFacts, Images } from '../../ports/engine/images.ts'
+import type { DiskSpace, ImageFacts, Images, RegistryImage } from '../../ports/engine/images.ts'
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { dockerHubKey } from './config.ts'
 import type { DockerConnection } from './connection.ts'
@@ -71,17 +72,22 @@ export class DockerImages {
     }
   }
 
-  async resolve(reference: string, limitMs: number): Promise<string> {
+  async resolve(reference: string, limitMs: number): Promise<RegistryImage> {
     try {
-      const { Descriptor } = await this.#connection.change(async (docker, abortSignal) => {
-        const authconfig = await this.#authFor(reference, abortSignal)
-        return inspectInRegistry(docker, reference, {
-          abortSignal,
-          ...(authconfig && { authconfig }),
-        })
-      }, limitMs)
-      if (isRegistryDigest(Descriptor.digest)) return Descriptor.digest
-      throw new Error('its digest is not a SHA-256')
+      const { Descriptor, Platforms } = await this.#connection.change(
+        async (docker, abortSignal) => {
+          const authconfig = await this.#authFor(reference, abortSignal)
+          return inspectInRegistry(docker, reference, {
+            abortSignal,
+            ...(authconfig && { authconfig }),
+          })
+        },
+        limitMs,
+      )
+      if (!isRegistryDigest(Descriptor.digest)) throw new Error('its digest is not a SHA-256')
+      const isListed = (name: string): boolean =>
+        (Platforms ?? []).some(({ os, architecture }) => os === 'linux' && architecture === name)
+      return { digest: Descriptor.digest, architectures: architectures.filter(isListed) }
     } catch (error) {
       // The engine is silent for as long as it waits for the registry.
       const isLate = /no response within/.test(reasonOf(error))
@@ -206,12 +212,17 @@ export class DockerImages {
   }
 }
 
+interface Distribution {
+  readonly Descriptor: { readonly digest: string }
+  readonly Platforms?: readonly { readonly os: string; readonly architecture: string }[] | null
+}
+
 /** Sends a raw request, because dockerode's own method cannot be aborted. */
 const inspectInRegistry = (
   docker: Docker,
   reference: string,
   options: { readonly abortSignal: AbortSignal; readonly authconfig?: object },
-): Promise<{ readonly Descriptor: { readonly digest: string } }> =>
+): Promise<Distribution> =>
   new Promise((resolve, reject) => {
     const request = {
       method: 'GET',
@@ -220,7 +231,7 @@ const inspectInRegistry = (
     }
     docker.modem.dial({ ...request, ...options }, (error, response) => {
       if (error) reject(error)
-      else resolve(response as { Descriptor: { digest: string } })
+      else resolve(response as Distribution)
     })
   })
 

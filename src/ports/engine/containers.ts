@@ -1,7 +1,7 @@
 /** A container engine: Docker on a machine, a simulated engine in the simulation. */
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
-import type { Images } from './images.ts'
+import type { Images, RegistryImage } from './images.ts'
 import type { TerminalSize } from '../terminal.ts'
 import type { ResourceUsage } from '../usage.ts'
 
@@ -86,10 +86,10 @@ export interface Containers extends Images {
    */
   imageNames(reference: string): Promise<readonly string[] | undefined>
   /**
-   * Asks the registry for the digest that `reference` has now, with the credentials of a pull. Downloads no image. Rejects
+   * Asks the registry for the image that `reference` names now, with the credentials of a pull. Downloads no image. Rejects
    * with `JGD_IMAGE_PULL`.
    */
-  resolveImage(reference: string, limitMs: number): Promise<string>
+  resolveImage(reference: string, limitMs: number): Promise<RegistryImage>
   /** Inspects a volume of any driver. Resolves even if the volume does not exist. */
   volume(name: string): Promise<VolumeFacts>
   /** The resource usage of these containers. Containers that are not running are left out. Does not need the engine. */

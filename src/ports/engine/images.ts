@@ -1,4 +1,5 @@
 /** The images of a container engine, and the disk that they are on. Part of `ports/Containers`. */
+import type { Architecture } from '../../base/machines/architecture.ts'
 
 export interface Images {
   /** The image's id. Undefined when the image is absent. */
@@ -53,6 +54,12 @@ export interface PullLimits {
   readonly downloadQueueMs: number
   /** The longest gap without data while the engine is downloading a layer. */
   readonly stallMs: number
+}
+
+export interface RegistryImage {
+  readonly digest: string
+  /** Those of Jangada's architectures for which the registry lists an image for Linux. May be empty. */
+  readonly architectures: readonly Architecture[]
 }
 
 export interface ImageFacts {

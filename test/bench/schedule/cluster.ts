@@ -42,6 +42,7 @@ function makeMachines(count: number, random: SeededRandom): SchedulerMachine[] {
       },
       status: 'ready',
       drain: 'none',
+      architecture: 'amd64',
       capacity: { memoryBytes: (isLarge ? 128 : 48) * gib, nanoCpus: (isLarge ? 64 : 24) * 1e9 },
     }
   })

@@ -150,6 +150,7 @@ const tables = {
     oom_score_adj  500
     pid  host
     pids_limit  100
+    platform  linux/amd64
     ports[].host_ip  0.0.0.0
     ports[].mode  host
     ports[].protocol  udp
@@ -236,7 +237,6 @@ const tables = {
     env_file[].required  false
     models  []
     networks.*.priority  10
-    platform  linux/amd64
     ports[].app_protocol  http
     ports[].name  web
     use_api_socket  false
@@ -313,7 +313,7 @@ const tables = {
     networks.*.interface_name  front0
     networks.*.link_local_ips  [169.254.0.5]
     networks.*.mac_address  02:42:ac:11:00:99
-    platform  linux/arm64
+    platform  linux/arm/v7
     pull_policy  daily
     pull_policy  every_12h
     pull_refresh_after  12h

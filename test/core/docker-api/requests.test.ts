@@ -42,7 +42,16 @@ function viewOf(members: readonly Member[], at = 1): ClusterView {
   )
   return {
     ...{ clusterId: 'c', machineId: 'a' },
-    machines: [{ id: 'a', name: 'n1', address: '10.0.0.1', isReady: true, labels: {} }],
+    machines: [
+      {
+        id: 'a',
+        name: 'n1',
+        address: '10.0.0.1',
+        architecture: 'amd64',
+        isReady: true,
+        labels: {},
+      },
+    ],
     ...membersOf([networkOf(members.map(([member]) => member))], descriptions),
   }
 }

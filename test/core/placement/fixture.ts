@@ -32,6 +32,7 @@ export const machine = (
   metadata,
   status,
   drain,
+  architecture: 'amd64',
   capacity: { memoryBytes: 4 * gib, nanoCpus: 2e9 },
 })
 export const unit = (

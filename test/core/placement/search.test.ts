@@ -24,7 +24,7 @@ import { machineArbitrary, unitArbitrary } from './histories.ts'
 const machinesMax = 100
 const machineNumbers = fc.integer({ min: 1, max: machinesMax })
 
-const quirks = [{}, {}, {}, {}, {}, { power: 'switchingOff' }] as const
+const quirks = [{}, {}, {}, {}, {}, { architecture: 'arm64' }, { power: 'switchingOff' }] as const
 const machines = fc
   .tuple(machineArbitrary, fc.boolean(), fc.constantFrom(...quirks))
   .map(([machine, hasSystemd, quirk]) => ({
@@ -50,6 +50,7 @@ const units: fc.Arbitrary<SchedulerUnit> = fc
       unrestricted,
       unrestricted,
       { ...unrestricted, needsSystemd: true },
+      { ...unrestricted, architectures: ['arm64'] },
       { ...unrestricted, machineOf: [everywhere.name] },
     ),
     group: fc.constantFrom(undefined, undefined, undefined, undefined, 'shop'),

@@ -145,7 +145,7 @@ export async function makeNode(
     },
     renew: async (peer) => ({ certificatePem: `for ${peer.machineId}` }),
     issueUserCertificate: (request) => issueForUser(store, init, request),
-    resolveImage: async () => `sha256:${'1'.repeat(64)}`,
+    resolveImage: async () => ({ digest: `sha256:${'1'.repeat(64)}`, architectures: [] }),
     secretMatches: (request) => compareSecretAsVoter(store, init, request),
     transferLeader: async () => undefined,
     quorum: async () => {

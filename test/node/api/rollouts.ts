@@ -31,7 +31,14 @@ function startController({ context, store }: Node, signal: AbortSignal): () => P
   } as unknown as ControllerContext
   const leaderTerm = { term: store.leadership.term, electedMs: 0, signal }
   const model = new ClusterModel()
-  new RolloutController(controllerContext, leaderTerm, model).start()
+  new RolloutController(
+    {
+      ...controllerContext,
+      resolveImage: () => Promise.reject(new Error('this test has no registry')),
+    },
+    leaderTerm,
+    model,
+  ).start()
   void model.follow({ ...controllerContext, signal })
   return async () => {
     await model.reached(0)

@@ -13,9 +13,12 @@ const request = {
   pullsAlways: false,
 }
 
+const built = { digest: 'the digest', architecture: 'amd64' }
+
 /** Each build ends by calling `finish`, which returns the image id. */
 function buildsWith(finish: () => Promise<string>): Builds {
   return new Builds({
+    architecture: 'amd64',
     blobs: { read: (_, use) => use(undefined as never), receive: async () => 'the digest' },
     archives: {
       async *build() {
@@ -41,7 +44,7 @@ t.test('a build streams its output, followed by its blob digest or its error', a
       .split('\n')
       .map((line) => JSON.parse(line))
   }
-  t.same(await linesOf(async () => 'id'), [{ output: 'step 1' }, { digest: 'the digest' }])
+  t.same(await linesOf(async () => 'id'), [{ output: 'step 1' }, built])
   t.match(
     await linesOf(() => Promise.reject(new JangadaError('JGD_BUILD_FAILED', 'exit code 2'))),
     [{ output: 'step 1' }, { error: { code: 'JGD_BUILD_FAILED' } }],
@@ -64,11 +67,18 @@ t.test('the audit log records the start of a build, and its result', async (t) =
 t.test('a third build is refused while two are running', async (t) => {
   const end = Promise.withResolvers<string>()
   const builds = buildsWith(() => end.promise)
-  const run = (): Promise<string> =>
-    builds.run(request, async () => undefined, new AbortController().signal)
+  const run = () => builds.run(request, async () => undefined, new AbortController().signal)
   const running = [run(), run()]
   await t.rejects(run(), { code: 'JGD_OVERLOADED' })
   end.resolve('id')
   await Promise.all(running)
-  t.equal(await run(), 'the digest')
+  t.same(await run(), built)
+})
+
+t.test('a node builds only for its own architecture', async (t) => {
+  const { ask } = await makeNode({ builds: buildsWith(async () => 'id') })
+  const build = async (architecture: string) =>
+    (await ask('POST', '/v1/builds', { ...request, architecture })).text
+  t.match(await build('amd64'), 'the digest')
+  t.match(JSON.parse(await build('arm64')), { error: { code: 'JGD_BUILD_FAILED' } })
 })

@@ -98,7 +98,6 @@ t.test('a restricted worker cannot read an image that none of its units uses', a
     const request = {
       name: image,
       id: voters[0].engine.imageStore.find(image),
-      architecture: 'x64',
     }
     const chunks = calls.streamingCall('image.read', request, new AbortController().signal)
     return chunks[Symbol.asyncIterator]().next()
@@ -117,7 +116,7 @@ t.test('a restricted worker copies the image that its unit has pinned, and no ot
     unitFile('Global=true\nMachineMetadata=app=yes', { image }),
   )
   await cluster.runFor(10_000)
-  const [id, pinned] = [voters[0].engine.imageStore.find(image), imageStore.resolve(image)]
+  const [id, pinned] = [voters[0].engine.imageStore.find(image), imageStore.resolve(image)!.digest]
   const newer = imageStore.publish(image)
   imageStore.pull(image)
   const tagged = imageStore.find(image)

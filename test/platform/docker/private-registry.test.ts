@@ -3,6 +3,7 @@
  * localhost, the engine retries a rejected login over plain HTTP, and that error hides the login error.
  */
 import t from 'tap'
+import { ownArchitecture } from '../../../src/platform/version.ts'
 import { dockerContainers } from '../../../src/platform/docker/docker.ts'
 import { engineSocket } from '../../../rack/host/engine.ts'
 import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
@@ -77,7 +78,8 @@ await t.test('an image is pulled with the credentials of its registry', async (t
   await t.rejects(pull('wrong'), refused)
   await t.rejects(engineWith(undefined).resolveImage(image, 30_000), refused)
   const engine = engineWith('open sesame')
-  const digest = await engine.resolveImage(image, 30_000)
+  const { digest, architectures } = await engine.resolveImage(image, 30_000)
+  t.same(architectures, [ownArchitecture()])
   t.equal(await engine.imageId(image), undefined, 'resolving a tag downloads nothing')
   await pull('open sesame')
   const pinned = digestName({ name: image, digest })

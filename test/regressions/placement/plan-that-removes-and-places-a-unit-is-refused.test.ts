@@ -29,6 +29,7 @@ t.test('a plan that removes a unit and places it on the same machine can be comm
         metadata: {},
         status: 'ready',
         drain: 'none',
+        architecture: 'amd64',
         capacity: { memoryBytes: 0, nanoCpus: 0 },
       },
     ],

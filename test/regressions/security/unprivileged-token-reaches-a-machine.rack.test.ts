@@ -35,7 +35,12 @@ const connection = new DockerConnection({ socketPath })
 const blobs = memoryBlobs()
 const archives = dockerArchives(connection)
 const node = await makeNode({
-  builds: new Builds({ blobs, archives, images: dockerContainers({ socketPath }) }),
+  builds: new Builds({
+    architecture: 'amd64',
+    blobs,
+    archives,
+    images: dockerContainers({ socketPath }),
+  }),
 })
 const agent = realAgent(deps, initPid, { store: node.store, networks: dockerNetworks(connection) })
 t.teardown(() => agent.stop())

@@ -33,7 +33,11 @@ export function startRolloutController({ store, context }: Node, signal: AbortSi
   const leader = { ...context, clock, log } as unknown as ControllerContext
   const model = new ClusterModel()
   const term = { term: store.leadership.term, electedMs: 0, signal }
-  new RolloutController(leader, term, model).start()
+  new RolloutController(
+    { ...leader, resolveImage: () => Promise.reject(new Error('this test has no registry')) },
+    term,
+    model,
+  ).start()
   void model.follow({ ...leader, signal })
   return async (ms) => {
     nowMs += ms

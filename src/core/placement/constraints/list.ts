@@ -8,6 +8,7 @@ import type { MachineId } from '../../../base/ids.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import type { SchedulerUnit } from '../types.ts'
+import { architecture } from './architecture.ts'
 import { capacity } from './capacity.ts'
 import { conflicts } from './conflicts.ts'
 import type { Constraint, DescribeContext, RemedyContext } from './constraint.ts'
@@ -41,6 +42,7 @@ const memberRules = [
   replaces,
   maxPerMachine,
   exclusions,
+  architecture,
   systemd,
   devices,
   volumes,
@@ -56,6 +58,7 @@ const constraints = {
   replaces,
   maxPerMachine,
   exclusions,
+  architecture,
   systemd,
   crashLoop,
   power,

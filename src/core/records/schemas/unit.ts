@@ -1,5 +1,6 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
+import { architectures } from '../../../base/machines/architecture.ts'
 import { callerPermissionsSchema } from './autoscale.ts'
 import { count, hexId, registryDigest, text, timeMs, unitText, version } from '../fields.ts'
 import { containerAddressesSchema } from './overlay.ts'
@@ -87,6 +88,8 @@ export const unitSchema = Type.Object({
   behind: Type.Optional(
     Type.Array(Type.Object({ ...pointerSchema.properties, machines: Type.Array(hexId) })),
   ),
+  /** The architectures that the images of `revision` support. The leader adds them in a cluster that has several. */
+  imageArchitectures: Type.Optional(Type.Array(Type.Enum(architectures))),
   /** Why the unit must not start yet, such as `waits until db@1.service is healthy`. */
   hold: Type.Optional(text),
   /**

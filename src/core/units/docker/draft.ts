@@ -2,6 +2,7 @@
  * A `Draft` collects the settings of a `docker run` line during parsing, and a `RunContext` supplies variables and
  * files to the flags. The flags (`flags.ts`) fill the draft, and `run.ts` makes the `ContainerSpec` from it.
  */
+import type { Architecture } from '../../../base/machines/architecture.ts'
 import type { BlobMount } from '../../../base/units/blobs.ts'
 import type {
   ContainerSpec,
@@ -54,6 +55,7 @@ export interface Draft {
   hasManualHealthcheck?: boolean
   name: string | undefined
   pullPolicy: PullPolicy
+  architecture?: Architecture | undefined
 }
 
 export const newDraft = (): Draft => ({

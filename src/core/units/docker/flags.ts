@@ -3,6 +3,7 @@
  * configuration), emulated (Jangada implements the flag itself), or refused with a reason.
  * `test/core/units/docker/flags.test.ts` compares this table with Docker's list.
  */
+import { parsePlatform } from '../../../base/machines/architecture.ts'
 import * as set from './setters.ts'
 import { isIp, isIpv4, isIpv6, parseBytes, parseNanoCpus } from '../docker-values.ts'
 import {
@@ -317,6 +318,17 @@ const emulatedFlags: readonly DockerFlag[] = [
     },
   },
   {
+    name: 'platform',
+    takes: 'value',
+    handling: {
+      kind: 'emulated',
+      apply: (draft, value) => {
+        draft.architecture = parsePlatform(value)
+        return draft.architecture ? undefined : `${value} is neither linux/amd64 nor linux/arm64`
+      },
+    },
+  },
+  {
     name: 'pull',
     takes: 'value',
     handling: {
@@ -358,11 +370,6 @@ const refusedFlags: readonly DockerFlag[] = [
     'no docker client writes this file: the id is in the state of the unit',
   ),
   unsupportedFlag('help', 'boolean', 'it prints the usage and starts no container'),
-  unsupportedFlag(
-    'platform',
-    'value',
-    'a container runs on the platform of its machine: choose machines with MachineMetadata=',
-  ),
   unsupportedFlag('isolation', 'value', 'only Windows supports it'),
   unsupportedFlag(
     'disable-content-trust',

@@ -3,6 +3,7 @@
  * on the words, variables and files. `test/contract/docker-run.test.ts` compares it with the request that
  * Docker 20.10's own command sends.
  */
+import type { Architecture } from '../../../base/machines/architecture.ts'
 import { registryOfImage } from '../../../base/units/registry-name.ts'
 import type { BlobMount } from '../../../base/units/blobs.ts'
 import type {
@@ -34,6 +35,8 @@ export interface RunLine {
   /** The value of `--name`. Only the unit's own kill, rm and stop lines use it. */
   readonly name: string | undefined
   readonly pullPolicy: PullPolicy
+  /** That of `--platform`. */
+  readonly architecture: Architecture | undefined
   /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
   readonly needs: Needs
   /** See `writableDataPathsOf`. A part of a path that depends on the machine is `…`. */
@@ -90,6 +93,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     registry: rest?.[0] === undefined ? undefined : knownRegistryOf(withoutMarks(rest[0])),
     name: draft.name,
     pullPolicy: draft.pullPolicy,
+    architecture: draft.architecture,
     needs: needsOf(draft),
     dataPaths: writableDataPathsOf(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,

@@ -3,6 +3,7 @@
  * this code reads only what the cluster needs: placement, dependencies, and a few facts about the service. It also
  * reports mistakes that systemd would only log.
  */
+import { parseArchitecture } from '../../../base/machines/architecture.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { type Needs, noNeeds } from '../../../base/units/resources.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
@@ -77,6 +78,7 @@ export function readHostUnit(
     ...fencing,
     ...readGroup(options, name, rules, report),
     needsSystemd: true as const,
+    ...readArchitecture(options),
   }
   return {
     ...name,
@@ -370,4 +372,13 @@ function readDependencies(
       coreosServices.has(dependency),
     ),
   }
+}
+
+/** Only a single, plain `ConditionArchitecture=` or `AssertArchitecture=` chooses machines. systemd applies the other forms. */
+function readArchitecture(options: readonly LocatedOption[]) {
+  const [first, second] = options.filter(({ name }) =>
+    /^(?:Condition|Assert)Architecture$/.test(name),
+  )
+  const architecture = first && !second ? parseArchitecture(first.value) : undefined
+  return architecture && { architectures: [architecture] }
 }

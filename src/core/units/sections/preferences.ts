@@ -37,7 +37,13 @@ const priorityMax = 100
 /** The rules that fleet does not have, except those of `exclusions.ts`, `fencing.ts` and `group.ts`. */
 type ExtensionRules = Omit<
   PlacementRules,
-  keyof FleetRules | keyof ExclusionRules | keyof FencingRules | 'group' | 'needsSystemd'
+  | keyof FleetRules
+  | keyof ExclusionRules
+  | keyof FencingRules
+  | 'group'
+  | 'needsSystemd'
+  | 'architectures'
+  | 'awaitsImageCheck'
 >
 
 export function readExtensionRules(

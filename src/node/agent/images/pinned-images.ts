@@ -82,7 +82,7 @@ export class PinnedImages {
   ): Promise<void> {
     const { name, digest } = pin
     const isNewest = async (): Promise<boolean> =>
-      (await this.#engine.resolveImage(name, resolveMs).catch(() => undefined)) === digest
+      (await this.#engine.resolveImage(name, resolveMs).catch(() => undefined))?.digest === digest
     // An image that was loaded or built here keeps its tag: nothing could bring it back.
     if ((await this.#identify(name)) !== undefined && (await isNewest())) return pull(name)
     if (await copy()) return

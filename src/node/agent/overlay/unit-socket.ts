@@ -108,8 +108,8 @@ export class UnitSocket {
   #publish(networks: readonly Network[]): void {
     const { clusterId, machineId, clock } = this.#options
     const present = this.#machines.values.filter(({ status }) => status !== 'left')
-    const machineList = present.map(({ id, name, address, status, metadata }) => ({
-      ...{ id, name, address },
+    const machineList = present.map(({ id, name, address, architecture, status, metadata }) => ({
+      ...{ id, name, address, architecture },
       isReady: status === 'ready',
       labels: metadata,
     }))

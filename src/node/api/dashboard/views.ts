@@ -265,6 +265,7 @@ export interface MachinePage {
   readonly system:
     | {
         readonly version: string
+        readonly architecture: string
         readonly cpus: number
         readonly memoryBytes: number
         readonly hasDisk: boolean

@@ -1,10 +1,11 @@
 /** Uploads blobs (archives that the cluster stores by their SHA-256), and builds container images from them. */
 import * as Type from 'typebox'
+import { architectures } from '../../../base/machines/architecture.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { isSha256 } from '../../../base/machines/image-manifest.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
 import { blobBytesMax } from '../../blobs/blob-files.ts'
-import type { BuildRequest } from '../../blobs/builds.ts'
+import type { BuildRequest, BuiltImage } from '../../blobs/builds.ts'
 import { auditOutcome } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -29,6 +30,9 @@ const buildSchema = Type.Object({
   baseImages: Type.Array(text, { maxItems: 64 }),
   usesCache: Type.Boolean(),
   pullsAlways: Type.Boolean(),
+  architecture: Type.Optional(
+    Type.Enum(architectures, { description: 'A node of another architecture refuses the build.' }),
+  ),
 })
 
 export function requireBlobStore({ blobs }: ApiContext): NonNullable<ApiContext['blobs']> {
@@ -132,10 +136,10 @@ async function* buildLines(
       print,
       AbortSignal.any([request.client.disconnectSignal, ended.signal]),
     ) ?? Promise.reject(new JangadaError('JGD_NOT_FOUND', 'this node builds no images'))
-  const end = async (result: string | JangadaError): Promise<void> => {
-    const isBuilt = typeof result === 'string'
+  const end = async (result: BuiltImage | JangadaError): Promise<void> => {
+    const isBuilt = !(result instanceof JangadaError)
     await auditOutcome(context, request, isBuilt ? 'ok' : result.code)
-    next.resolve({ line: isBuilt ? { digest: result } : { error: result.toBody() } })
+    next.resolve({ line: isBuilt ? result : { error: result.toBody() } })
   }
   void build.catch(toBuildError).then(end)
   let sent: (() => void) | undefined

@@ -1,5 +1,6 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
+import { architectures } from '../../../base/machines/architecture.ts'
 import * as records from '../../../core/records/schemas/project.ts'
 import { labelsField, listingSchema, overlayRowSchema, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
@@ -192,7 +193,10 @@ export type DeploymentResponse = Shape<typeof deploymentResponseSchema>
 export const buildLineSchema = Type.Union(
   [
     Type.Object({ output: string("A line of the builder's output.") }),
-    Type.Object({ digest: string('The blob with the image.') }),
+    Type.Object({
+      digest: string('The blob with the image.'),
+      architecture: oneOf(architectures, 'The architecture of the image.'),
+    }),
     Type.Object({ error: errorBodySchema }),
   ],
   { title: 'BuildLine', description: 'The last line of a build has `digest` or `error`.' },

@@ -20,6 +20,7 @@ import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-mo
 import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
+import { type ImageCheckContext, ImageChecks } from './image-checks.ts'
 import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
@@ -32,6 +33,7 @@ export class RolloutController {
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
   readonly #runner: Runner
+  readonly #imageChecks: ImageChecks
   /** The services that need a step. */
   #dirty = new Set<string>()
   /** Pairs each service with the services that its last step has looked at. */
@@ -42,10 +44,11 @@ export class RolloutController {
   /** By service: the last failure that was handled, so that a refused rollback is reported once. */
   readonly #handledFailures = new Map<string, string>()
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm, model: ClusterModel) {
+  constructor(context: ImageCheckContext, leaderTerm: LeaderTerm, model: ClusterModel) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
+    this.#imageChecks = new ImageChecks(context, model, (service) => this.#request(service))
     this.#runner = new Runner(context, leaderTerm, {
       pass: () => this.#run(),
       retry: {
@@ -72,8 +75,10 @@ export class RolloutController {
     ): boolean => Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
     if (view === model.settings || view === model.hosts) return []
     if (view === model.revisions) return [first]
-    if (view === model.machines)
+    if (view === model.machines) {
+      this.#imageChecks.machineChanged(first)
       return differs('status') ? Array.from(model.unitsOn(first), serviceOf) : []
+    }
     // A ready service gets its step when the lock has removed a placement.
     if (view === model.volumes)
       return differs('isLocked')
@@ -146,7 +151,8 @@ export class RolloutController {
       this.#remember(name, step)
       await this.#handleFailure(service, step.failure)
       if (step.status === undefined && !(await this.#deleteSecrets(service))) return []
-      return writesOf(this.#context, this.#model, service, step)
+      const writes = this.#imageChecks.addTo(service, step.writes)
+      return writes ? writesOf(this.#context, this.#model, service, { ...step, writes }) : []
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) throw error
       // A bug must not stop the other services. It must not end the process either: the next leader would hit it too.

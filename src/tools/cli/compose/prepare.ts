@@ -1,5 +1,11 @@
 /** Uploads the files and secrets of a plan's services, and builds their images. */
-import { blobImageName, blobOfImage, type BlobSource } from '../../../base/units/blobs.ts'
+import type { Architecture } from '../../../base/machines/architecture.ts'
+import {
+  architectureOfBuiltImage,
+  blobImageName,
+  blobOfImage,
+  type BlobSource,
+} from '../../../base/units/blobs.ts'
 import { toBase64, toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
@@ -73,8 +79,22 @@ export async function prepareServices(
   const builds = new Map<string, BuildRecord>()
   for (const { image } of services) {
     if (typeof image === 'string' || builds.has(image.service)) continue
-    const reusable = reusableBuilds(plan, services, image, options)
-    builds.set(image.service, await build(plan.name, image, reusable, options))
+    const users = services.filter(
+      (each) => typeof each.image !== 'string' && each.image.service === image.service,
+    )
+    const architecture = users.find((each) => each.architecture)?.architecture
+    const reusable = reusableBuilds(plan, users, options).filter(
+      (each) => architecture === undefined || architectureOfBuiltImage(each.image) === architecture,
+    )
+    builds.set(
+      image.service,
+      await build(
+        plan.name,
+        { ...image, ...(architecture && { architecture }) },
+        reusable,
+        options,
+      ),
+    )
   }
   const secretNames = await storeSecrets(plan.name, secrets, options.node)
   const resolved: Resolved = {
@@ -202,21 +222,18 @@ async function storeSecrets(
  */
 function reusableBuilds(
   plan: ProjectPlan,
-  services: readonly ServicePlan[],
-  { service }: BuildPlan,
+  users: readonly ServicePlan[],
   { current, rebuilds }: PrepareOptions,
 ): readonly BuildRecord[] {
   if (rebuilds) return []
-  const isPrivileged = services
-    .filter(({ image }) => typeof image !== 'string' && image.service === service)
-    .some((each) => isPrivilegedService(plan, each))
+  const isPrivileged = users.some((each) => isPrivilegedService(plan, each))
   const recorded = current.services.flatMap((each) => each.build ?? [])
   return isPrivileged ? recorded.filter((each) => each.isUnprivileged !== true) : recorded
 }
 
 async function build(
   project: string,
-  plan: BuildPlan,
+  plan: BuildPlan & { readonly architecture?: Architecture },
   reusable: readonly BuildRecord[],
   options: PrepareOptions,
 ): Promise<BuildRecord> {
@@ -249,7 +266,7 @@ async function build(
         .toLowerCase()
         .replaceAll(/[^a-z0-9]+/g, '-')
         .replace(/-$/, '')
-      return { inputs, image: blobImageName(name, line.digest) }
+      return { inputs, image: blobImageName(name, line.architecture, line.digest) }
     }
   }
   throw new JangadaError('JGD_UNREACHABLE', `the connection broke during the build of ${service}`)

@@ -752,6 +752,8 @@ export interface BuildImageRequest {
   baseImages: readonly string[]
   usesCache: boolean
   pullsAlways: boolean
+  /** A node of another architecture refuses the build. */
+  architecture?: 'amd64' | 'arm64'
 }
 
 /** The last line of a build has `digest` or `error`. */
@@ -763,6 +765,8 @@ export type BuildLine =
   | {
       /** The blob with the image. */
       digest: string
+      /** The architecture of the image. */
+      architecture: 'amd64' | 'arm64'
     }
   | {
       /** An error, with a hint on how to fix it. */
@@ -2178,6 +2182,8 @@ export interface MachineDetails {
   statusSinceMs: number
   /** The release of Jangada. */
   version: string
+  /** The architecture of its processors. */
+  architecture: 'amd64' | 'arm64'
   /** The number of processors. */
   cpus: number
   /** The size of the memory. */
@@ -2637,6 +2643,8 @@ export interface PlacementRules {
   maxPerMachine?: number
   /** The units of one group are placed on one machine. */
   group?: string
+  /** The unit runs only on machines of these architectures. */
+  architectures?: readonly ('amd64' | 'arm64')[]
   /** The unit is a host unit. */
   needsSystemd?: true
 }

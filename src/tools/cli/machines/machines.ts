@@ -36,6 +36,7 @@ const columns: readonly Column<MachineDetails>[] = [
     cell: ({ reserved, capacity }) =>
       `${sizeText(reserved.memoryBytes)}/${sizeText(capacity.memoryBytes)}`,
   },
+  { name: 'architecture', isExtra: true, cell: ({ architecture }) => architecture },
   { name: 'disk', isExtra: true, cell: ({ disks }) => disksText(disks) },
   { name: 'overlay', isExtra: true, cell: machineEncryptionText },
   { name: 'version', isExtra: true, cell: ({ version }) => version },

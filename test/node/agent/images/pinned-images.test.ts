@@ -16,7 +16,7 @@ function machineWith(images: Readonly<Record<string, readonly string[]>>) {
       : Object.keys(images).find((id) =>
           images[id]?.includes(reference.replace('docker.io/library/', '')),
         )
-  const resolveImage = async () => digest
+  const resolveImage = async () => ({ digest, architectures: [] })
   const pins = new PinnedImages({ imageId, imageNames: async (id) => images[id], resolveImage })
   const parsed = parseContainerUnit(
     'a.service',

@@ -1,11 +1,15 @@
 /** A simulated engine's images, its registry, and the disk that holds the images. */
 import { hash } from 'node:crypto'
+import {
+  type Architecture,
+  architectures as allArchitectures,
+} from '../../../../src/base/machines/architecture.ts'
 import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../../src/ports/clock.ts'
-import type { DiskSpace, ImageFacts } from '../../../../src/ports/engine/images.ts'
+import type { DiskSpace, ImageFacts, RegistryImage } from '../../../../src/ports/engine/images.ts'
 import { digestName } from '../../../../src/base/units/image-digests.ts'
 
 const mebibyte = 2 ** 20
@@ -25,10 +29,9 @@ interface Image {
   readonly sizeBytes: number
 }
 
-interface Published {
+interface Published extends RegistryImage {
   /** An image gets its id at its first pull. So it has another id on each machine, as with different architectures. */
   id: string | undefined
-  readonly digest: string
   readonly sizeBytes: number
 }
 
@@ -74,19 +77,23 @@ export class SimulatedImages {
    * Publishes a new image in the registry. From now on a pull of `name` returns it. Returns its digest, which is the same in
    * each registry that has published the name equally often.
    */
-  publish(name: string, sizeBytes = defaultBytes): string {
+  publish(
+    name: string,
+    sizeBytes = defaultBytes,
+    architectures: readonly Architecture[] = allArchitectures,
+  ): string {
     const tag = withTag(name)
     const count = (this.#publishCounts.get(tag) ?? 0) + 1
     this.#publishCounts.set(tag, count)
     const digest = `sha256:${hash('sha256', `${tag} ${count}`)}`
-    const published = { id: undefined, digest, sizeBytes }
+    const published = { id: undefined, digest, sizeBytes, architectures }
     this.#registry.set(digestName({ name, digest }), published).set(tag, published)
     return digest
   }
 
-  /** The digest that the registry has for `name`. */
-  resolve(name: string): string | undefined {
-    return this.isRegistryDown ? undefined : this.#registry.get(withTag(name))?.digest
+  /** The image that the registry has for `name`. */
+  resolve(name: string): RegistryImage | undefined {
+    return this.isRegistryDown ? undefined : this.#registry.get(withTag(name))
   }
 
   /** Same as `docker load`. */

@@ -20,7 +20,12 @@ import type {
   VolumeFacts,
 } from '../../../../src/ports/engine/containers.ts'
 import type { ResourceUsage } from '../../../../src/ports/usage.ts'
-import type { DiskSpace, ImageFacts, PullOptions } from '../../../../src/ports/engine/images.ts'
+import type {
+  DiskSpace,
+  ImageFacts,
+  PullOptions,
+  RegistryImage,
+} from '../../../../src/ports/engine/images.ts'
 import { dataPathsOf } from '../../../../src/core/units/data-paths.ts'
 import { localVolumesOf } from '../../../../src/core/units/docker/volumes.ts'
 import type { Timer } from '../../../../src/ports/clock.ts'
@@ -539,10 +544,10 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => this.imageStore.namesOf(reference))
   }
 
-  resolveImage(reference: string): Promise<string> {
+  resolveImage(reference: string): Promise<RegistryImage> {
     return this.#execute(20, 200, () => {
-      const digest = this.imageStore.resolve(reference)
-      if (digest !== undefined) return digest
+      const image = this.imageStore.resolve(reference)
+      if (image !== undefined) return image
       throw new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: the registry refuses`)
     })
   }

@@ -98,13 +98,13 @@ t.test('"ps" shows a built image by its name, and says "waiting" once', async (t
   const built = 'a'.repeat(64)
   const { node, write, compose } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
-    builds: { run: async () => built },
+    builds: { run: async () => ({ digest: built, architecture: 'amd64' }) },
   })
   const build = 'build: {dockerfile_inline: "FROM x"}'
   write(`api: {image: "api:7", ${build}}`, `app: {${build}}`, db)
   await compose('up')
   for (const name of ['api', 'app']) {
-    const image = blobImageName(`shop-${name}`, built)
+    const image = blobImageName(`shop-${name}`, 'amd64', built)
     node.store.put(putUnitState(node, `shop-${name}@1.service`, ids.n1, { image }))
   }
   const { out } = await compose('ps --format json api app')

@@ -270,7 +270,7 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
   const [built, foreign] = ['a'.repeat(64), 'b'.repeat(64)]
   const { node, write, compose, jangada, directory } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
-    builds: { run: async () => built },
+    builds: { run: async () => ({ digest: built, architecture: 'amd64' }) },
   })
   const { text: bearer } = await createToken(node.context, node.init.files.caCertificatePem, {
     scope: 'deploy',
@@ -310,7 +310,7 @@ t.test('"up --no-build" keeps a built image until the file names another one', a
   const built = 'a'.repeat(64)
   const { write, compose, jangada } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
-    builds: { run: async () => built },
+    builds: { run: async () => ({ digest: built, architecture: 'amd64' }) },
   })
   write('app: {image: "app:7", build: {dockerfile_inline: "FROM x"}}')
   await compose('up')
@@ -521,3 +521,18 @@ t.test(
     t.has(await current(), { cause: 'scale', outcome: { kind: 'unfinished' } })
   },
 )
+
+t.test('a built image has its architecture, and another platform builds it again', async (t) => {
+  const digest = 'a'.repeat(64)
+  const { write, compose, jangada } = await setUpShop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
+    builds: { run: async ({ architecture = 'amd64' }) => ({ digest, architecture }) },
+  })
+  const imageAfterUp = async (more: string) => {
+    write(`app: {build: {dockerfile_inline: "FROM x"}${more}}`)
+    await compose('up --no-wait')
+    return (await jangada('cat shop-app@1')).out
+  }
+  t.match(await imageAfterUp(''), '/amd64/shop-app:')
+  t.match(await imageAfterUp(', platform: linux/arm64'), '/arm64/shop-app:')
+})

@@ -96,7 +96,7 @@ export function machinePage(source: PageSource): MachinePage {
     })
   }
   const { id, version, cpus, memoryBytes, durable, statusSinceMs, conditions = [] } = machine
-  const { imageDate } = machine
+  const { imageDate, architecture } = machine
   const rows = overview.unitIndex.rowsOn(id)
   const isPublic = scope === 'public'
   return {
@@ -109,7 +109,15 @@ export function machinePage(source: PageSource): MachinePage {
     })),
     system: isPublic
       ? undefined
-      : { version, cpus, memoryBytes, hasDisk: durable, imageDate, sinceMs: statusSinceMs },
+      : {
+          version,
+          architecture,
+          cpus,
+          memoryBytes,
+          hasDisk: durable,
+          imageDate,
+          sinceMs: statusSinceMs,
+        },
     instances: instancesOf(source, problemsFirst(rows, healthOf)),
     jobs: jobsOnMachine(source, id).toSorted(byName),
     events: latestEvents(source, (event) => event.machine === id),
