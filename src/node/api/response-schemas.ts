@@ -3,7 +3,6 @@
  * handlers and a component in the OpenAPI document.
  */
 import * as Type from 'typebox'
-import { architectures } from '../../base/machines/architecture.ts'
 import { authorKinds } from '../../base/author.ts'
 import { architectures } from '../../base/machines/architecture.ts'
 import { plainReasons } from '../../base/network/overlay.ts'

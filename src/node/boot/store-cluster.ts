@@ -81,7 +81,7 @@ const profileReader =
   async ({ mac, architecture, ...machine }) => {
     const ids = idsOf({ ...machine, mac })
     const choice = await readProfileOf(store, { ...machine, macs: [mac] }, ids)
-    const profile = profileInForce(choice)
+    const profile = profileInForce(choice, architecture)
     const image = profile.image && imageNameFor(profile.image, architecture)
     return {
       ...profile,

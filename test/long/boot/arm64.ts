@@ -50,6 +50,8 @@ const rack = await startRack(t, {
   ],
 })
 const id = rack.spec.blanks[0]!.uuid.replaceAll('-', '')
+await rack.setEngineSettings('n1', { 'insecure-registries': [`${rack.host('n1').address}:5000`] })
+await rack.sh('n1', ['systemctl', 'restart', 'docker'])
 await bringUpCluster(rack, { bootLink: 'eth0', admission: 'sticky', kernelArguments })
 await importImage(rack, 'n1')
 
@@ -103,9 +105,7 @@ await t.test('each image runs where it can', options, async (t) => {
   for (const [name, image] of Object.entries(images)) {
     const file = path.join(rack.spec.stateDir, `${name}.service`)
     const run = `docker run --init ${image} /bin/busybox sh -c 'busybox uname -m; busybox sleep 9999'`
-    const platform = name === 'arm' ? 'arm64' : 'amd64'
-    const line = run.replace('--init', `--init --platform linux/${platform}`)
-    await writeFile(file, `[Service]\nExecStart=/usr/bin/${line}\n[X-Fleet]\nGlobal=true\n`)
+    await writeFile(file, `[Service]\nExecStart=/usr/bin/${run}\n[X-Fleet]\nGlobal=true\n`)
     await jangada('start', '--no-block', file)
   }
   const logsOf = (name: string) => () => jangada('logs', `${name}.service`)

@@ -2,6 +2,7 @@
  * Boot profiles: how a machine boots over the network. Operators store them as records. One profile applies to each
  * machine: the most specific one that matches, or `default`.
  */
+import type { Architecture } from '../../../base/machines/architecture.ts'
 import { globMatches } from '../../../base/text/glob.ts'
 import type { ProfileRecord } from '../../records/schemas/boot.ts'
 import type { Platform } from '../dhcp/client.ts'
@@ -111,14 +112,15 @@ export function chooseProfile(
 }
 
 /** A setting that the profile lacks is inherited from the profile `default`. */
-export function profileInForce({ name, record, defaults }: ProfileChoice): Profile {
+export function profileInForce({ name, record, defaults }: ProfileChoice, architecture?: Architecture): Profile {
   const settings = { ...defaults, ...record }
   const { image = defaultProfile.image } = settings
   return {
     name,
     image: image === 'none' ? undefined : image,
     kernelArguments: settings.kernelArguments ?? defaultProfile.kernelArguments,
-    consoles: settings.consoles ?? defaultProfile.consoles,
+    // Serial ports of arm64 have many names. Without `console=`, Linux uses the one that the firmware names.
+    consoles: settings.consoles ?? (architecture === 'arm64' ? [] : defaultProfile.consoles),
     bootFrom: settings.bootFrom ?? defaultProfile.bootFrom,
     disk: settings.disk,
     mayVote: settings.voter ?? defaultProfile.mayVote,
