@@ -112,7 +112,10 @@ export function chooseProfile(
 }
 
 /** A setting that the profile lacks is inherited from the profile `default`. */
-export function profileInForce({ name, record, defaults }: ProfileChoice, architecture?: Architecture): Profile {
+export function profileInForce(
+  { name, record, defaults }: ProfileChoice,
+  architecture?: Architecture,
+): Profile {
   const settings = { ...defaults, ...record }
   const { image = defaultProfile.image } = settings
   return {
