@@ -51,7 +51,8 @@ const rack = await startRack(t, {
 })
 const id = rack.spec.blanks[0]!.uuid.replaceAll('-', '')
 await rack.setEngineSettings('n1', { 'insecure-registries': [`${rack.host('n1').address}:5000`] })
-await rack.sh('n1', ['systemctl', 'restart', 'docker'])
+await rack.powerOff('n1')
+await rack.powerOn('n1')
 await bringUpCluster(rack, { bootLink: 'eth0', admission: 'sticky', kernelArguments })
 await importImage(rack, 'n1')
 
