@@ -111,9 +111,9 @@ interface ClientPacket extends DhcpPacket {
 }
 
 /** What a boot's timeline records about the sender. */
-const clientOf = ({ options }: Pick<DhcpPacket, 'options'>) => ({
-  client: observedClient(options),
-  platform: classifyClient(options).platform,
+const clientOf = (packet: DhcpPacket) => ({
+  client: observedClient(packet),
+  platform: classifyClient(packet).platform,
 })
 
 class Server implements DhcpServer {
@@ -266,7 +266,7 @@ class Server implements DhcpServer {
       this.#waiting.set(key, packet)
       return
     }
-    const isNetbootClient = classifyClient(packet.options).kind !== 'os'
+    const isNetbootClient = classifyClient(packet).kind !== 'os'
     const { cluster, link } = this.#options
     const otherNodes = cluster.otherBootNodes(link, [])
     if (this.#defersToOtherNode(packet, otherNodes)) {
@@ -346,11 +346,12 @@ class Server implements DhcpServer {
    * In proxy mode, the operating system of a booting machine gets its address from the other DHCP server. This node
    * does not reply, but records the boot step, because the other server records no steps.
    */
-  #recordRequestToOtherServer({ mac, messageType, options }: DhcpPacket): void {
+  #recordRequestToOtherServer(packet: DhcpPacket): void {
+    const { mac, messageType } = packet
     const { boots, clock, onBootStep } = this.#options
     if (messageType !== 'discover') return
-    if (classifyClient(options).kind !== 'os') boots.continue(mac)
-    onBootStep(mac, { kind: 'discover', ...clientOf({ options }) }, clock.wallMs())
+    if (classifyClient(packet).kind !== 'os') boots.continue(mac)
+    onBootStep(mac, { kind: 'discover', ...clientOf(packet) }, clock.wallMs())
   }
 
   #recordNoLoader(packet: DhcpPacket): void {
@@ -416,7 +417,7 @@ class Server implements DhcpServer {
     }
     metrics.count('jangada_dhcp_replies_total', { message: reply.message })
     if (packet.messageType === 'discover') {
-      if (classifyClient(packet.options).kind !== 'os') {
+      if (classifyClient(packet).kind !== 'os') {
         boots.begin(packet.mac, this.#modeOf(packet))
       }
       onBootStep(packet.mac, { kind: 'discover', ...clientOf(packet) }, receivedAtMs)

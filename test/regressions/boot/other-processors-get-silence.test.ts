@@ -6,6 +6,7 @@ import t from 'tap'
 import type { Test } from 'tap'
 import { fromHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { option } from '../../../src/core/netboot/dhcp/options.ts'
+import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import { bootRows } from '../../../src/node/api/machines/boots.ts'
 import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import {
@@ -66,6 +67,18 @@ for (const [platform, client] of unsupported) {
     t.match(rows(), expected, 'it starts the system on its disk')
   })
 }
+
+t.test(
+  'only its MAC address tells a Raspberry Pi 3 from a PC with a filler for a UUID',
+  async (t) => {
+    const { rows, send } = await makeLink(t)
+    // As in the capture in Raspberry Pi's documentation of network boot.
+    const discover = { type: 'discover', client: withUuid('44'.repeat(16)) } as const
+    t.same(await send({ ...discover, mac: 'b8:27:eb:28:f6:6d' as Mac }, unconfigured), [])
+    t.match(rows(), [{ platform: 'raspberry-pi' }])
+    t.equal((await send(discover, unconfigured)).length, 1)
+  },
+)
 
 t.test('a machine boots after a change of its boot mode, and its platform is known', async (t) => {
   const { lease, rows, wait } = await makeLink(t)

@@ -6,6 +6,7 @@
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { option, readEncapsulated } from './options.ts'
 import type { Options } from './options.ts'
+import type { DhcpPacket } from './packet.ts'
 
 /**
  * The platforms, with their values of option 93 (IANA "Processor Architecture Types"). An erratum of RFC 4578 swapped 7
@@ -37,8 +38,10 @@ export type DhcpClient =
 /** iPXE's numbers for the features of a build (`src/include/ipxe/features.h` in iPXE). */
 const ipxeFeature = { http: 19, bzImage: 24, efi: 36 } as const
 
-export function classifyClient(options: Options): DhcpClient {
-  const platform = platformOf(options)
+type Request = Pick<DhcpPacket, 'mac' | 'options'>
+
+export function classifyClient({ mac, options }: Request): DhcpClient {
+  const platform = platformOf({ mac, options })
   if (isCapableIpxe(options)) return { kind: 'ipxe', platform }
   if (platform === undefined) return { kind: 'os' }
   const vendorClass = fromUtf8(options.get(option.vendorClass) ?? new Uint8Array())
@@ -52,20 +55,22 @@ export function classifyClient(options: Options): DhcpClient {
  * The kind of client to show in the boot timeline. The initramfs also identifies itself as iPXE, to tell the boot
  * node that the machine is still booting. Its vendor class (`udhcp`) distinguishes it from the real iPXE.
  */
-export function observedClient(options: Options): DhcpClient['kind'] {
-  const { kind } = classifyClient(options)
+export function observedClient({ mac, options }: Request): DhcpClient['kind'] {
+  const { kind } = classifyClient({ mac, options })
   const vendorClass = fromUtf8(options.get(option.vendorClass) ?? new Uint8Array())
   return kind === 'ipxe' && vendorClass.startsWith('udhcp') ? 'os' : kind
 }
 
 /** Reads the first 16-bit number of option 93. Firmware sends its own architecture first. */
-function platformOf(options: Options): Platform | undefined {
+function platformOf({ mac, options }: Request): Platform | undefined {
   const value = options.get(option.clientArchitecture)
   if (value === undefined || value.length < 2) return undefined
   const type = ((value[0] as number) << 8) | (value[1] as number)
-  // The boot loader of a Raspberry Pi 4 or 5 claims to be a BIOS, but its UUID begins with the model.
+  // A Raspberry Pi claims to be a BIOS. Its UUID begins with the model, except on a Pi 3 and with early firmware of a
+  // Pi 4. Their UUIDs look like the fillers of PCs, so the vendor of the card decides.
   const model = String.fromCharCode(...(options.get(option.clientMachineId)?.subarray(1, 5) ?? []))
-  if (type === 0 && /^RPi\d$/.test(model)) return 'raspberry-pi'
+  if (type === 0 && (/^RPi\d$/.test(model) || /^(b8:27:eb|dc:a6:32)/.test(mac)))
+    return 'raspberry-pi'
   // U-Boot claims to be UEFI when it asks for a loader, but its network interface has the version 0.
   if (type === 11 && options.get(option.clientInterface)?.[1] === 0) return 'u-boot-arm64'
   const [name] = Object.entries(architectureTypes).find(([, types]) => types.includes(type)) ?? []

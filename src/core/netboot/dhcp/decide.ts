@@ -119,26 +119,26 @@ export function decideBootServerRequest(
   link: LinkContext,
   view: MachineDhcpState,
 ): Decision {
-  const { op, messageType, ciaddr, options } = packet
+  const { op, messageType, ciaddr } = packet
   if (op !== 1 || (messageType !== 'request' && messageType !== 'inform')) {
     return noReply('not-a-request')
   }
   if (!isHostIn(link.subnet, ciaddr)) return noReply('off-link')
-  const response = bootResponse(classifyClient(options), packet, view, link)
+  const response = bootResponse(classifyClient(packet), packet, view, link)
   if (response === 'no-loader') return noReply('no-loader')
   if (response === 'no-boot') return noReply('proxy-mode')
   return replyIfFits(proxyReply(packet, response, link, client))
 }
 
 function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineDhcpState): Decision {
-  const response = bootResponse(classifyClient(packet.options), packet, view, link)
+  const response = bootResponse(classifyClient(packet), packet, view, link)
   // Firmware for which there is no loader gets no reply. This check comes before the binding is created,
   // so that such firmware uses up no address.
   if (response === 'no-loader') return noReply('no-loader')
   if (link.mode === 'proxy') {
     // An operating system needs no boot file. The initramfs sends this packet only to show that its machine is still
     // booting. The initramfs would accept a proxy offer, although the offer has no address.
-    return response === 'no-boot' || observedClient(packet.options) === 'os'
+    return response === 'no-boot' || observedClient(packet) === 'os'
       ? noReply('proxy-mode')
       : replyIfFits(proxyReply(packet, response, link))
   }
@@ -235,7 +235,7 @@ function respondWith(
   link: LinkContext,
   view: MachineDhcpState,
 ): Decision {
-  const response = bootResponse(classifyClient(packet.options), packet, view, link)
+  const response = bootResponse(classifyClient(packet), packet, view, link)
   if (response === 'no-loader') return noReply('no-loader')
   return replyIfFits(addressReply(message, packet, yiaddr, response, view, link))
 }
