@@ -24,6 +24,7 @@ interface Request {
 interface System {
   readonly UUID?: string | null
   readonly PowerState?: string | null
+  readonly Boot?: { readonly BootSourceOverrideMode?: string | null }
   readonly Actions?: { readonly '#ComputerSystem.Reset'?: { readonly target?: string } }
 }
 
@@ -31,9 +32,7 @@ export class RedfishSession implements BmcSession {
   readonly #login: BmcLogin
   /** If the address has none, the certificate of the first connection. */
   #certificate: string | undefined
-  #system: { path: string; resetPath?: string | undefined; etag?: string | undefined } = {
-    path: '',
-  }
+  #system: System & { path: string; etag?: string | undefined } = { path: '' }
 
   constructor(login: BmcLogin) {
     this.#login = login
@@ -43,32 +42,34 @@ export class RedfishSession implements BmcSession {
   async read(): Promise<BmcState> {
     const path = await this.#findSystem()
     const { body, headers } = await this.#require({ method: 'GET', path })
-    const { UUID, PowerState, Actions } = JSON.parse(fromUtf8(body)) as System
+    this.#system = { ...(JSON.parse(fromUtf8(body)) as System), path, etag: headers['etag'] }
+    const { UUID, PowerState } = this.#system
     if (typeof PowerState !== 'string') throw this.#error('JGD_BMC_REFUSED', 'has no power state')
-    const resetPath = Actions?.['#ComputerSystem.Reset']?.target
-    this.#system = { path, resetPath, etag: headers['etag'] }
     const uuid = /^[\da-f]{32}$/.exec(UUID?.toLowerCase().replaceAll('-', '') ?? '')?.[0] ?? ''
     const certificate = this.#certificate
     return { isOn: PowerState !== off, uuid, ...(certificate && { certificate }) }
   }
 
   async setPower(isOn: boolean): Promise<void> {
-    const path = this.#system.resetPath ?? `${this.#system.path}/Actions/ComputerSystem.Reset`
+    const target = this.#system.Actions?.['#ComputerSystem.Reset']?.target
+    const path = target ?? `${this.#system.path}/Actions/ComputerSystem.Reset`
     await this.#require({ method: 'POST', path, body: { ResetType: isOn ? 'On' : 'ForceOff' } })
   }
 
   async setNetworkBoot(): Promise<void> {
     const { path, etag } = this.#system
+    const mode = this.#login.address.isLegacyBoot ? 'Legacy' : 'UEFI'
+    const hasMode = this.#system.Boot?.BootSourceOverrideMode !== undefined
     const Boot = {
       BootSourceOverrideTarget: 'Pxe',
       BootSourceOverrideEnabled: 'Once',
-      // Without it, Supermicro's BMCs choose the legacy mode.
-      BootSourceOverrideMode: this.#login.address.isLegacyBoot ? 'Legacy' : 'UEFI',
+      // Without it, Supermicro's BMCs choose the legacy mode. Early versions of Redfish do not have it.
+      ...(hasMode && { BootSourceOverrideMode: mode }),
     }
     const request = { method: 'PATCH', path, body: { Boot } } as const
     // Some BMCs need the ETag, some need it without the mark of a weak one, and some refuse their own.
     for (const each of etag === undefined ? [] : new Set([etag, etag.replace(/^W\//, '')])) {
-      const response = await this.#request({ ...request, etag: each })
+      const response = await this.#follow({ ...request, etag: each })
       if (response.status !== 412) return void this.#accepted(request, response)
     }
     await this.#require(request)
@@ -85,13 +86,16 @@ export class RedfishSession implements BmcSession {
   }
 
   async #require(request: Request): Promise<PinnedResponse> {
+    return this.#accepted(request, await this.#follow(request))
+  }
+
+  /** Follows one redirect. */
+  async #follow(request: Request): Promise<PinnedResponse> {
     const response = await this.#request(request)
     const { location } = response.headers
-    if (location === undefined || ![301, 307, 308].includes(response.status))
-      return this.#accepted(request, response)
+    if (location === undefined || ![301, 307, 308].includes(response.status)) return response
     // Only the path counts, so the password goes to no other server.
-    const path = new URL(location, 'https://bmc').pathname
-    return this.#accepted(request, await this.#request({ ...request, path }))
+    return this.#request({ ...request, path: new URL(location, 'https://bmc').pathname })
   }
 
   #accepted({ method }: Request, response: PinnedResponse): PinnedResponse {

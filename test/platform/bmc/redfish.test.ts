@@ -70,6 +70,15 @@ await t.test('a network boot is set, whichever If-Match the BMC wants', async (t
   }
 })
 
+await t.test('a network boot is set behind a redirect, and without a boot mode', async (t) => {
+  for (const quirks of [{ redirectsTo: '', ifMatch: '"1"' }, { lacksBootMode: true }] as const) {
+    const machine = newMachine()
+    const { port } = await startRedfish(t, [machine], quirks)
+    await t.resolves(client.send({ ...at(port), system: 'S0' }, password, 'netboot'))
+    t.ok(machine.netboot, Object.keys(quirks).join())
+  }
+})
+
 await t.test('only the state Off counts as off', async (t) => {
   const read = async (powerState: string | null) =>
     client.send(

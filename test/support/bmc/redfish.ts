@@ -19,6 +19,8 @@ export interface Quirks {
   readonly ifMatch?: string | null
   /** Paths must end with a slash, and others are redirected to this origin. */
   readonly redirectsTo?: string
+  /** The schema is older than `BootSourceOverrideMode`. */
+  readonly lacksBootMode?: true
   /** Replaces `On` and `Off`. */
   readonly powerState?: string | null
 }
@@ -33,7 +35,9 @@ const systemOf = (path: string, { isOn, netboot, uuid }: BmcMachine, quirks: Qui
   Boot: {
     BootSourceOverrideEnabled: netboot ? 'Once' : 'Disabled',
     BootSourceOverrideTarget: netboot ? 'Pxe' : 'None',
-    BootSourceOverrideMode: netboot === 'uefi' ? 'UEFI' : 'Legacy',
+    ...(!quirks.lacksBootMode && {
+      BootSourceOverrideMode: netboot === 'uefi' ? 'UEFI' : 'Legacy',
+    }),
     'BootSourceOverrideTarget@Redfish.AllowableValues': ['None', 'Pxe'],
   },
   Actions: {
@@ -78,6 +82,7 @@ async function respond(
   if (headers['if-match'] !== (quirks.ifMatch ?? undefined)) return [412]
   const { BootSourceOverrideTarget, BootSourceOverrideEnabled, BootSourceOverrideMode } = body.Boot
   if (BootSourceOverrideTarget !== 'Pxe' || BootSourceOverrideEnabled !== 'Once') return [400]
+  if (quirks.lacksBootMode && BootSourceOverrideMode !== undefined) return [400]
   machine.netboot = BootSourceOverrideMode === 'UEFI' ? 'uefi' : 'bios'
   return [204]
 }
