@@ -11,7 +11,7 @@ import type { SeededRandom } from '../../src/base/random.ts'
 import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
 import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { binaryFeatureLevel } from '../../src/core/records/features.ts'
-import { checkAndRecordHardware } from '../../src/node/enrol/hardware.ts'
+import { checkAndRecordHardware, writeHardware } from '../../src/node/enrol/hardware.ts'
 import { joinWithToken } from '../../src/node/enrol/join.ts'
 import {
   type IdentityFiles,
@@ -165,7 +165,8 @@ export class SimulatedMachine {
   #wallStepMs = 0
   #waitingForResume: (() => void)[] = []
   /** The UUID that the firmware reports. */
-  #smbiosUuid: MachineId
+  #smbiosUuid: string
+  #acceptsHardware = false
   #isCopy = false
 
   /** Changes after each loss of power. */
@@ -317,6 +318,7 @@ export class SimulatedMachine {
         (host) => this.#environment.machines().find(({ name }) => host === `${name}.bmc`)?.bmc,
       ),
       proposedBmc: () => this.proposedBmc,
+      smbiosUuid: this.#smbiosUuid,
       sendWake: ({ macs, addresses }) => {
         if (this.power.shouldDropWakePackets) return
         for (const host of addresses) this.#environment.machineAt(host)?.power.receive(macs)
@@ -422,6 +424,13 @@ export class SimulatedMachine {
     this.#isCopy = true
   }
 
+  /** Moves the disk to another mainboard while the machine is off, and runs `machine accept-hardware` there. */
+  moveDiskTo(smbiosUuid: string): void {
+    assert(!this.#hasPower, 'a disk is moved while the machine is off')
+    this.#smbiosUuid = smbiosUuid
+    this.#acceptsHardware = true
+  }
+
   /** True when the disk is a copy of another machine's disk. */
   get isCopy(): boolean {
     return this.#isCopy
@@ -493,10 +502,9 @@ export class SimulatedMachine {
   async #join(disk: Disk, process: SimulatedProcess): Promise<IdentityFiles> {
     const existing = await readIdentity(disk)
     if (existing !== undefined) {
-      await checkAndRecordHardware(disk, existing.machineId, {
-        smbiosUuid: this.#smbiosUuid,
-        macs: [],
-      })
+      const hardware = { smbiosUuid: this.#smbiosUuid, macs: [] }
+      if (this.#acceptsHardware) await writeHardware(disk, hardware)
+      await checkAndRecordHardware(disk, existing.machineId, hardware)
       return existing
     }
     const { crypto, network, timeline, joinAddresses, joinToken, machineAt } = this.#environment

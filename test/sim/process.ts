@@ -134,6 +134,7 @@ export interface ProcessOptions {
   readonly urlReader: UrlReader
   readonly bmcClient: BmcClient
   readonly proposedBmc: () => string | undefined
+  readonly smbiosUuid: string
   readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly imageDate: string | undefined
   readonly dhcpSubnets: () => readonly DhcpSubnetRecord[]
@@ -646,11 +647,11 @@ export class SimulatedProcess {
   }
 
   #host(): Host {
-    const { machine, bootId, resourceChecks } = this.#options
+    const { machine, bootId, resourceChecks, smbiosUuid } = this.#options
     return {
       hostname: () => machine.name,
       facts: async () => ({
-        smbiosUuid: machine.id,
+        smbiosUuid,
         macs: [],
         bootId,
         cpus: 2,

@@ -73,6 +73,10 @@ export function mayOwnDisk(known: HardwareFacts, seen: HardwareFacts): boolean {
   return !signs.includes(false) || signs.includes(true)
 }
 
+/** Whether the UUID of the `known` machine no longer leads to the `seen` one, as after its disk has moved. */
+export const hasLeftBoard = (known: HardwareFacts, seen: HardwareFacts): boolean =>
+  hasUuid(known) && isSameBoard(known, seen) !== true
+
 /** If a machine's id has changed, only its main card shows that a disk is its own. */
 export const sharesMainCard = (known: HardwareFacts, seen: HardwareFacts): boolean =>
   signsOf(known, seen).includes(true, 1)

@@ -10,6 +10,8 @@ export interface Claimant {
   readonly uuid: string
   /** Any host can ask for admission with any UUID, so it must not take a BMC from an admitted machine. */
   readonly isAdmitted: boolean
+  /** The machine now runs on another board. The earlier one may be off, or do other work. */
+  readonly hasLeftBoard?: boolean
 }
 
 export interface BmcOwner {
@@ -35,7 +37,7 @@ export function findBmcOwners<Bmc extends Pick<BmcRecord, 'address' | 'machine'>
     const all = [...byteOrdersOf(bmc.address.uuid ?? '')].flatMap((each) => byUuid.get(each) ?? [])
     const admitted = all.filter(({ isAdmitted }) => isAdmitted)
     const [only, other] = admitted.length > 0 ? admitted : all
-    return { bmc, match: other === undefined ? only : undefined }
+    return { bmc, match: other === undefined && !only?.hasLeftBoard ? only : undefined }
   })
   const matching = Map.groupBy(matches, ({ match }) => match?.id)
   const naming = Map.groupBy(bmcs, ({ machine }) => machine)

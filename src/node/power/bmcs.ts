@@ -2,7 +2,7 @@
 import { bmcName } from '../../base/machines/bmc.ts'
 import { usableUuid } from '../../base/machines/identity.ts'
 import { type BmcOwner, findBmcOwners } from '../../core/power/bmc-owners.ts'
-import { admissions, bmcs } from '../../core/records/keyspace.ts'
+import { admissions, bmcs, machines } from '../../core/records/keyspace.ts'
 import type { BmcRecord } from '../../core/records/schemas/power.ts'
 import { isApproved } from '../../core/trust/admission.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -19,11 +19,14 @@ export async function readBmcs(store: RecordReader, added?: BmcRecord): Promise<
   const all = added === undefined ? stored : [...stored, added]
   const byName = new Map(all.map((record) => [bmcName(record.address), record]))
   if (byName.size === 0) return []
+  const records = await listRecords(store, machines, 'local')
+  const moved = new Set(records.flatMap(({ value }) => (value.hasLeftBoard ? value.id : [])))
   const claimants = (await listRecords(store, admissions, 'local')).flatMap(({ value }) => {
     // A machine can change what it reports later, but not what it was admitted with.
     const uuid = usableUuid((value.admittedHardware ?? value).uuid)
     if (uuid === undefined || value.state === 'refused') return []
-    return { id: value.machineId, uuid, isAdmitted: isApproved(value) }
+    const id = value.machineId
+    return { id, uuid, isAdmitted: isApproved(value), hasLeftBoard: moved.has(id) }
   })
   const owners = findBmcOwners([...byName.values()], claimants)
   return [...byName].map(([name, record]) => ({ name, record, ...owners.get(record) }))

@@ -37,6 +37,13 @@ t.test('a machine that is not admitted verifies nothing, and takes no BMC away',
   t.equal(ownersOf([bmc(uuid)], [claim('x', uuid, false), claim('y', uuid, false)]), '-')
 })
 
+t.test('a machine loses the BMC of a board that it has left', async (t) => {
+  const moved = { ...claim('a'), hasLeftBoard: true }
+  t.equal(ownersOf([bmc(uuid)], [moved]), '-')
+  t.equal(ownersOf([bmc(uuid, 'a')], [moved]), 'a?')
+  t.equal(ownersOf([bmc(uuid), bmc(other, 'a')], [moved]), '- a?')
+})
+
 t.test("an administrator's word assigns a BMC, but does not verify it", async (t) => {
   t.equal(ownersOf([bmc(uuid, 'a')], [claim('a')]), 'a')
   t.equal(ownersOf([bmc(uuid, 'b')], [claim('a')]), 'b?')

@@ -17,6 +17,7 @@ import {
 } from '../../sim/helpers/volume-helpers.ts'
 import { until, untilCopied, untilLost, untilWritten } from '../../sim/helpers/volume-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
+import { SimulatedBmc } from '../../sim/ports/bmc.ts'
 import { account } from '../../support/bmc/machine.ts'
 
 t.setTimeout(300_000)
@@ -252,6 +253,34 @@ t.test('a volume without fencing fails over when the BMC of its owner says "off"
   await until(cluster, 'it was seen off', () => recordOf(cluster, owner).seenOff)
   await begin(cluster, failover)
   t.equal((await untilWritten(cluster)).name, standby?.name)
+})
+
+t.test('"power off" of a lost machine is proof for a failover', async (t) => {
+  const { cluster, workers } = await start(1)
+  const [machine] = workers
+  isolate(cluster, machine)
+  await untilLost(cluster, machine)
+  await until(cluster, 'the leader has asked', () => machine.bmc.logins > 1)
+  await onLeader(cluster, 'POST', '/v1/machines/m4/power-off', {})
+  await cluster.runFor(6000)
+  t.match(recordOf(cluster, machine), { power: { state: 'off' }, seenOff: true })
+})
+
+t.test('a BMC does not speak for a machine whose disk has moved to another server', async (t) => {
+  const { cluster, workers } = await start(1)
+  const [machine] = workers
+  machine.losePower()
+  await untilLost(cluster, machine)
+  machine.moveDiskTo('8c1d9a5e1f0b4a559b3f0123456789ab')
+  const emptyServer = { isOn: () => false, setOn: () => t.fail('the empty server is switched') }
+  Object.assign(machine, { bmc: new SimulatedBmc(machine.id, emptyServer) })
+  machine.restorePower()
+  await untilStatus(cluster, machine, 'ready')
+  isolate(cluster, machine)
+  await untilLost(cluster, machine)
+  await cluster.runFor(6000)
+  t.equal(recordOf(cluster, machine).seenOff, undefined)
+  t.equal(codeOf(await onLeader(cluster, 'GET', '/v1/machines/m4/bmc')), 'JGD_NOT_FOUND')
 })
 
 t.test('a BMC that does not cut the power gives no proof', async (t) => {

@@ -193,6 +193,8 @@ export const machineSchema = Type.Object({
    * agent starts units. Its next registration removes the field.
    */
   seenOff: Type.Optional(Type.Literal(true)),
+  /** The machine runs on another mainboard than when it was admitted, so that board's BMC is not its own. */
+  hasLeftBoard: Type.Optional(Type.Literal(true)),
   /** The IPv4 address of the machine's BMC, as the machine claims. The cluster never connects to it unasked. */
   proposedBmc: Type.Optional(Type.String({ pattern: '^[0-9.]{7,15}$' })),
   /** Absent on a healthy machine. The leader writes the conditions, and only when they change. */

@@ -50,7 +50,7 @@ export type Registration = 'written' | 'unchanged' | 'conflict' | 'left'
  */
 export async function register(
   context: RegisterContext,
-  readFacts: () => MachineFacts,
+  readFacts: (admission: AdmissionRecord | undefined) => MachineFacts,
 ): Promise<Registration> {
   const { machineId, store, clock } = context
   const [machineResult, admission, labelsResult] = await Promise.all([
@@ -58,7 +58,7 @@ export async function register(
     readRecord(store, admissions, machineId),
     store.range({ key: labels.key(machineId) }, 'linearizable'),
   ])
-  const ownFacts = readFacts()
+  const ownFacts = readFacts(admission?.value)
   // The machine's own labels come from its node's options. They override the labels of the boot profile, because a
   // profile applies to a whole group of machines.
   const metadata = { ...admission?.value.profileLabels, ...ownFacts.metadata }

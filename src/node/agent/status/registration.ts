@@ -1,5 +1,6 @@
 /** Keeps this machine's record up to date: collects the facts about the machine, and registers it until that succeeds. */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { hasLeftBoard, toHardwareFacts } from '../../../base/machines/identity.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { EngineInfo } from '../../../ports/engine/containers.ts'
 import type { HostFacts } from '../../../ports/host/host.ts'
@@ -40,7 +41,11 @@ export class Registration {
     return retryUntilDone(this.#options, 'cannot register this machine yet', async () => {
       const host = await this.#options.hostFacts
       await this.#options.machineDevices.firstRead
-      const outcome = await register(this.#options, () => this.#machineFacts(host))
+      const outcome = await register(this.#options, (admission) => {
+        const admitted = admission && toHardwareFacts(admission.admittedHardware ?? admission)
+        const hasLeft = admitted && hasLeftBoard(admitted, host)
+        return { ...this.#machineFacts(host), ...(hasLeft && { hasLeftBoard: true }) }
+      })
       if (outcome === 'written') {
         const { log, machineId } = this.#options
         // The system image keeps the last line with a `machineStatus` on its screen.

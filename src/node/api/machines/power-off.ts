@@ -81,7 +81,7 @@ async function decidePowerOff(
   if (machine.power !== undefined)
     return { value: respondWith(machine.power), compare: [], then: [] }
   const facts = await new PowerFactsReader(store).readWithVolumes(machine)
-  await preparePowerOff(context, facts, all, force)
+  const proof = await preparePowerOff(context, facts, all, force)
   const request = { cause: 'operator', sinceMs: context.clock.wallMs() } as const
   const power: PowerRecord =
     status === 'ready' ? { ...request, state: 'draining', bootId } : { ...request, state: 'off' }
@@ -93,19 +93,22 @@ async function decidePowerOff(
     value: respondWith(power),
     compare: [unchanged(stored.key, stored)],
     then: [
-      machines.put({ ...machine, power }, id),
+      machines.put({ ...machine, ...proof, power }, id),
       putEvent(context, { kind: 'machine.power-off', severity: 'info', message, machine: id }),
     ],
   }
 }
 
-/** Throws JGD_CONFLICT, JGD_MACHINE_UNREACHABLE or a `BmcErrorCode`. */
+/**
+ * Resolves with `seenOff` if a verified BMC has cut the power, because the leader does not ask about a machine that is
+ * declared off. Throws JGD_CONFLICT, JGD_MACHINE_UNREACHABLE or a `BmcErrorCode`.
+ */
 async function preparePowerOff(
   context: ApiContext,
   facts: PowerFacts,
   all: readonly MachineRecord[],
   force: boolean,
-): Promise<void> {
+): Promise<Pick<MachineRecord, 'seenOff'>> {
   const { id, name, status } = facts.machine
   const refusal = (why: string, hint: string): JangadaError =>
     new JangadaError('JGD_CONFLICT', `cannot switch ${name} off: ${why}`, { hint })
@@ -115,10 +118,10 @@ async function preparePowerOff(
   if (status !== 'ready') {
     // A lost machine may hang. It could not be woken unless its power is cut.
     const bmc = bmcOf(bmcs, id)
-    if (bmc === undefined) return
+    if (bmc === undefined) return {}
     if (!force) await requireSafeCut(context, facts.machine)
     await context.askBmc(bmc, 'off')
-    return
+    return bmc.isVerified ? { seenOff: true } : {}
   }
   // Ask the machine to enable Wake-on-LAN where possible, even with `force`. Fail if the machine does not answer,
   // because it would not receive the shutdown command either.
@@ -131,7 +134,7 @@ async function preparePowerOff(
     ? undefined
     : (whyShutdownIsUnsafe(facts) ??
       (await findWakeObstacle({ ...context, bmcs }, facts.machine, report, async () => all)))
-  if (why === undefined) return
+  if (why === undefined) return {}
   const command = `jangada machine power off ${shellSafeMachineName(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)
 }
