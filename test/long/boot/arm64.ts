@@ -86,7 +86,7 @@ async function pushArm64Image(name: string): Promise<void> {
 await t.test('a machine waits until the cluster has files for it', options, async (t) => {
   await rack.powerOnBlank('pxe')
   await untilMatch(() => consoleOf('pxe'), /Jangada: .*image.*arm64/)
-  t.match(await jangada('boots'), /arm64/)
+  t.match(await jangada('boots'), /no system image for its architecture/)
   const stage = { rack: async () => rack, timeoutMs: wait.timeoutMs }
   for (const story of longStories.arm64) await runStory(t, stage, story)
   t.teardown(removeDirectories)
