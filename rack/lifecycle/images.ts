@@ -5,6 +5,8 @@
 import { createHash } from 'node:crypto'
 import { copyFile, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import type { Architecture } from '../../src/base/machines/architecture.ts'
+import { ownArchitecture } from '../../src/platform/version.ts'
 import { findProgram } from './requirements.ts'
 import { runOrThrow } from '../processes/processes.ts'
 
@@ -13,23 +15,24 @@ export const busyboxImage = 'busybox:jangada'
 const sha256 = (bytes: Uint8Array | string): string =>
   createHash('sha256').update(bytes).digest('hex')
 
-const architectures: Readonly<Record<string, string>> = { x64: 'amd64', arm64: 'arm64' }
-
 /**
  * Builds the image and resolves with the path of a tar for `docker load`. Each call builds it again, which
- * takes 0.1 s.
+ * takes 0.1 s. `other` describes an image with the busybox of another architecture.
  */
-export async function buildBusyboxImage(directory: string): Promise<string> {
+export async function buildBusyboxImage(
+  directory: string,
+  other?: { readonly architecture: Architecture; readonly program: string; readonly name: string },
+): Promise<string> {
   const root = path.join(directory, 'busybox')
   const image = path.join(directory, 'busybox-image')
   await rm(root, { recursive: true, force: true })
   await rm(image, { recursive: true, force: true })
-  await makeRoot(root)
+  await makeRoot(root, other?.program ?? (await findProgram('busybox')))
   await mkdir(image, { recursive: true })
   await packTar(root, path.join(image, 'layer.tar'))
   const layer = await readFile(path.join(image, 'layer.tar'))
   const config = JSON.stringify({
-    architecture: architectures[process.arch] ?? process.arch,
+    architecture: other?.architecture ?? ownArchitecture(),
     os: 'linux',
     created: '1970-01-01T00:00:00Z',
     config: { Cmd: ['sh'], Env: ['PATH=/bin'], WorkingDir: '/' },
@@ -37,7 +40,9 @@ export async function buildBusyboxImage(directory: string): Promise<string> {
     history: [{ created: '1970-01-01T00:00:00Z', created_by: 'jangada-rack' }],
   })
   const configName = `${sha256(config)}.json`
-  const manifest = [{ Config: configName, RepoTags: [busyboxImage], Layers: ['layer.tar'] }]
+  const manifest = [
+    { Config: configName, RepoTags: [other?.name ?? busyboxImage], Layers: ['layer.tar'] },
+  ]
   await writeFile(path.join(image, configName), config)
   await writeFile(path.join(image, 'manifest.json'), JSON.stringify(manifest))
   const tar = path.join(directory, 'busybox.tar')
@@ -48,11 +53,10 @@ export async function buildBusyboxImage(directory: string): Promise<string> {
   return tar
 }
 
-async function makeRoot(root: string): Promise<void> {
+async function makeRoot(root: string, busybox: string): Promise<void> {
   for (const dir of ['bin', 'etc', 'tmp', 'root', 'www', 'var']) {
     await mkdir(path.join(root, dir), { recursive: true })
   }
-  const busybox = await findProgram('busybox')
   await copyFile(busybox, path.join(root, 'bin/busybox'))
   const applets = (await runOrThrow([busybox, '--list'])).split('\n')
   for (const applet of applets) {

@@ -21,7 +21,9 @@ import { importImage, serveRegistry } from '../../../rack/demo/blank-steps.ts'
 import { kernelArguments } from '../../../rack/demo/cluster-steps.ts'
 import { retryJangada } from '../../../rack/demo/expected-state.ts'
 import { runScript } from '../../../rack/demo/scripts.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
 import { ovmfDirectory, uBootFile } from '../../../rack/firmware.ts'
+import { buildBusyboxImage } from '../../../rack/lifecycle/images.ts'
 import { until } from '../../../rack/until.ts'
 import { longStories } from '../../docs/long-stories.ts'
 import { removeDirectories, runStory } from '../../docs/story.ts'
@@ -53,7 +55,12 @@ const id = rack.spec.blanks[0]!.uuid.replaceAll('-', '')
 await rack.setEngineSettings('n1', { 'insecure-registries': [`${rack.host('n1').address}:5000`] })
 await rack.powerOff('n1')
 await rack.powerOn('n1')
-await bringUpCluster(rack, { bootLink: 'eth0', admission: 'sticky', kernelArguments })
+await bringUpCluster(rack, {
+  bootLink: 'eth0',
+  admission: 'sticky',
+  // With `efi=debug`, the kernel says whether Secure Boot is on.
+  kernelArguments: [...kernelArguments, 'efi=debug'],
+})
 await importImage(rack, 'n1')
 
 const jangada = (...words: string[]): Promise<string> => retryJangada(rack, 'n1', ...words)
@@ -78,9 +85,13 @@ async function pushArm64Image(name: string): Promise<void> {
   const apt = await openApt(directory, sourceLines((await machineSources()).sources), 'arm64')
   for (const deb of await apt.download(['busybox-static'])) await unpack(deb, `${directory}/root`)
   const local = name.replace(/^[^:]+/, '127.0.0.1')
-  const script =
-    'tar -C "$1" -c . | docker import --platform linux/arm64 - "$2" && docker push "$2"'
-  await rack.sh('n1', ['sh', '-c', script, 'sh', `${directory}/root`, local])
+  const other = {
+    architecture: 'arm64',
+    program: `${directory}/root/bin/busybox`,
+    name: local,
+  } as const
+  await rack.sh('n1', ['docker', 'load', '--input', await buildBusyboxImage(directory, other)])
+  await rack.sh('n1', ['docker', 'push', local])
 }
 
 await t.test('a machine waits until the cluster has files for it', options, async (t) => {
@@ -105,13 +116,19 @@ await t.test('each image runs where it can', options, async (t) => {
   await pushArm64Image(images.arm)
   for (const [name, image] of Object.entries(images)) {
     const file = path.join(rack.spec.stateDir, `${name}.service`)
-    const run = `docker run --init ${image} /bin/busybox sh -c 'busybox uname -m; busybox sleep 9999'`
+    const run = `docker run --init ${image} sh -c 'uname -m; sleep 9999'`
     await writeFile(file, `[Service]\nExecStart=/usr/bin/${run}\n[X-Fleet]\nGlobal=true\n`)
     await jangada('start', '--no-block', file)
   }
-  const logsOf = (name: string) => () => jangada('logs', `${name}.service`)
-  t.notMatch(await untilMatch(logsOf('arm'), /aarch64/), /x86_64|exec format/)
-  t.notMatch(await untilMatch(logsOf('x86'), /x86_64/), /aarch64|exec format/)
+  for (const [name, machine] of [
+    ['arm', /aarch64/],
+    ['x86', /x86_64/],
+  ] as const)
+    await untilMatch(() => jangada('logs', `${name}.service`), machine)
+  // The output is no proof: the kernel of the hosts runs arm64 programs in an emulator.
+  const { units } = await statusOf(rack, 'n1')
+  const places = units.map(({ name, machine }) => `${name} ${machine === id ? 'arm64' : 'x86'}`)
+  t.same(places.toSorted(), ['arm.service arm64', 'x86.service x86'])
   t.match(await jangada('why', 'x86.service'), /arm64/)
 })
 

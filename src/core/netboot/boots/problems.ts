@@ -108,7 +108,8 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'waits for its boot script: no system image',
-    cause: 'the cluster has no system image for its architecture, or the boot node is still copying it',
+    cause:
+      'the cluster has no system image for its architecture, or the boot node is still copying it',
     remedy: 'see "jangada boot image ls"; import one with "jangada boot image import"',
     matches: (stage) => hasFailed(stage, 'script') && stage.detail.includes('no system image'),
     afterSeconds: 0,
