@@ -61,7 +61,7 @@ t.test('the build names each broken link, and each page that is not in the menu'
 t.test('docs/README.md lists the pages as `jangada docs` and the menu do', async (t) => {
   const index = readFileSync(path.join(repository, 'docs/README.md'), 'utf8')
   t.same(
-    index.match(/^## .*|^- \[.*\]\([a-z-]+\.md\).*/gm),
+    index.match(/^## .*|^- \[.*\]\([a-z0-9-]+\.md\).*/gm),
     Object.entries(documentationSections).flatMap(([section, pages]) => [
       `## ${section}`,
       ...pages.map(({ name, label, subject }) => `- [${label}](${name}.md): ${subject}`),

@@ -47,7 +47,7 @@ const withoutLinks = (markdown: string): string =>
     /\[((?:[^[\]]|\[[^\]]*\])+)\]\(([^)\s]+)\)/g,
     (_, text: string, target: string) => {
       if (target.startsWith('http')) return `${text} (${target})`
-      const page = /^([a-z-]+)\.md/.exec(target)?.[1]
+      const page = /^([a-z0-9-]+)\.md/.exec(target)?.[1]
       return page !== undefined && Object.hasOwn(documentationPages, page)
         ? `${text} (jangada docs ${page})`
         : text

@@ -162,8 +162,10 @@ await t.test('the arm64 machine boots an x86 machine', options, async (t) => {
   await rack.powerOff('x86')
 })
 
-await t.test('without a boot node, the arm64 machine starts from its disk', options, async (t) => {
+await t.test('the arm64 machine starts from its disk', options, async (t) => {
   await untilMatch(() => consoleOf('pxe'), /this machine can start from its disk/)
+  await rack.sh('n1', ['nft', 'delete table ip silent'])
+  await jangada('boot', 'profile', 'set', 'default', 'boot-from=disk')
   await rack.powerOff('pxe')
   await untilMachineIs('lost')
   await rack.powerOnBlank('pxe')

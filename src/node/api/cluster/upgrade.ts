@@ -175,7 +175,7 @@ const binaryRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'startUpgrade',
       summary:
-        'Upgrades all machines to the jangada binaries in the body: one for each architecture, concatenated',
+        'Upgrades all machines to the binaries in the body: one for each architecture, concatenated',
       querystring: startQuery,
       responses: { 200: upgradeResponseSchema },
     },

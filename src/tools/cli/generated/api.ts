@@ -6153,7 +6153,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/upgrade`, query })
   }
 
-  /** Upgrades all machines to the jangada binaries in the body: one for each architecture, concatenated. */
+  /** Upgrades all machines to the binaries in the body: one for each architecture, concatenated. */
   startUpgrade(
     body: AsyncIterable<Uint8Array>,
     query: Loose<{

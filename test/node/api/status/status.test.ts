@@ -359,7 +359,7 @@ t.test('public pages show only the record fields listed in publicFields', async 
   // Fields with a pattern or a fixed set of values cannot hold a canary. Ids and names stay, because they
   // connect the records.
   const fixedKeys = new Set(
-    'id machineId machine name unit status roleCeiling desired active load keyHash secretHash state by mac macs severity clusterId admission scope'.split(
+    'id machineId machine name architecture unit status roleCeiling desired active load keyHash secretHash state by mac macs severity clusterId admission scope'.split(
       ' ',
     ),
   )

@@ -528,11 +528,10 @@ t.test('a built image has its architecture, and another platform builds it again
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
     builds: { run: async ({ architecture = 'amd64' }) => ({ digest, architecture }) },
   })
-  const imageAfterUp = async (more: string) => {
-    write(`app: {build: {dockerfile_inline: "FROM x"}${more}}`)
-    await compose('up --no-wait')
-    return (await jangada('cat shop-app@1')).out
-  }
-  t.match(await imageAfterUp(''), '/amd64/shop-app:')
-  t.match(await imageAfterUp(', platform: linux/arm64'), '/arm64/shop-app:')
+  write('app: {build: {dockerfile_inline: "FROM x"}}')
+  await compose('up --no-wait')
+  t.match((await jangada('cat shop-app@1')).out, '/amd64/shop-app:')
+  write('app: {build: {dockerfile_inline: "FROM x"}, platform: linux/arm64}')
+  const refusal = { code: 1, err: /Building app[^]*arm64.*JGD_CONFLICT/ }
+  t.match(await compose('up --no-wait'), refusal, 'no machine could run the new image')
 })
