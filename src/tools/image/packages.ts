@@ -34,6 +34,12 @@ import { runTool } from './run-tool.ts'
  */
 const accountDate = String(24 * 3600)
 
+/**
+ * What QEMU emulates in a build for another architecture. Its default for arm64 has pointer authentication, which Debian 13
+ * uses in every function call, and which is very slow to emulate.
+ */
+const emulatedProcessors = { amd64: 'max', arm64: 'cortex-a72' }
+
 /** Paths that are never unpacked. Unpacking documentation takes a quarter of the installation time. */
 const excludedPaths = ['/usr/share/doc/*', '/usr/share/man/*', '/usr/share/locale/*']
 
@@ -101,7 +107,7 @@ export async function installPackages(directory: string, options: PackageOptions
       '--dpkgopt=force-unsafe-io',
       `--include=${rootPackages.join(',')}`,
     ],
-    env: { SOURCE_DATE_EPOCH: accountDate },
+    env: { SOURCE_DATE_EPOCH: accountDate, QEMU_CPU: emulatedProcessors[options.architecture] },
     clock,
     onStage,
   })
