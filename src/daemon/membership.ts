@@ -4,7 +4,6 @@ import { assert } from '../base/assert.ts'
 import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { MachineId } from '../base/ids.ts'
-import { toHardwareFacts } from '../base/machines/identity.ts'
 import * as clockInSync from '../core/conditions/clock-in-sync.ts'
 import { members } from '../core/records/keyspace.ts'
 import { newMachineIds } from '../core/trust/machine-id.ts'
@@ -104,7 +103,7 @@ export async function initCluster(
   }
   const deps = { crypto: nodeCrypto(), clock: systemClock(), entropy: kernelEntropy() }
   const facts = await machineFacts(config)
-  const [machineId] = newMachineIds(toHardwareFacts(facts))
+  const [machineId] = newMachineIds(facts)
   if (machineId === undefined) {
     throw new JangadaError('JGD_BAD_REQUEST', 'this machine has neither an SMBIOS UUID nor a MAC', {
       hint: 'a machine needs one of them as its identity',
@@ -124,7 +123,7 @@ export async function initCluster(
   ])
   await writePeers(disk, [{ machineId, address }])
   await saveNameAndAddress(disk, config)
-  await writeHardware(disk, toHardwareFacts(facts))
+  await writeHardware(disk, facts)
   // The identity comes last: while it is missing, this machine belongs to no cluster.
   await writeIdentity(disk, created.files)
   const { clusterId, adminToken } = created

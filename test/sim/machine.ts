@@ -502,7 +502,7 @@ export class SimulatedMachine {
   async #join(disk: Disk, process: SimulatedProcess): Promise<IdentityFiles> {
     const existing = await readIdentity(disk)
     if (existing !== undefined) {
-      const hardware = { smbiosUuid: this.#smbiosUuid, macs: [] }
+      const hardware = { uuid: this.#smbiosUuid, macs: [] }
       if (this.#acceptsHardware) await writeHardware(disk, hardware)
       await checkAndRecordHardware(disk, existing.machineId, hardware)
       return existing

@@ -651,7 +651,7 @@ export class SimulatedProcess {
     return {
       hostname: () => machine.name,
       facts: async () => ({
-        smbiosUuid,
+        uuid: smbiosUuid,
         macs: [],
         bootId,
         cpus: 2,

@@ -15,24 +15,13 @@
  */
 
 export interface HardwareFacts {
-  /** As reported by the firmware or the kernel: in upper or lower case, with or without dashes, in either byte order. */
-  readonly smbiosUuid: string | undefined
+  /** The SMBIOS UUID: in upper or lower case, with or without dashes, in either byte order. */
+  readonly uuid: string | undefined
   /** The SMBIOS serial number. Many are placeholders, so only a difference means something. */
   readonly serial?: string | undefined
   /** MAC addresses, lower-case with colons. The first is that of the main card. */
   readonly macs: readonly string[]
 }
-
-/** Converts the fields of an admission record or a request to join. */
-export const toHardwareFacts = ({
-  uuid,
-  serial,
-  macs,
-}: Omit<HardwareFacts, 'smbiosUuid'> & { readonly uuid: string | undefined }): HardwareFacts => ({
-  smbiosUuid: uuid,
-  serial,
-  macs,
-})
 
 export interface NetworkCard {
   /** Its permanent address. */
@@ -88,8 +77,7 @@ export const sharesMainCard = (known: HardwareFacts, seen: HardwareFacts): boole
 export const isBootOf = (
   { mac, uuid }: { readonly mac: string; readonly uuid: string | undefined },
   machine: HardwareFacts,
-): boolean =>
-  machine.macs.includes(mac) && isSameBoard({ smbiosUuid: uuid, macs: [] }, machine) !== false
+): boolean => machine.macs.includes(mac) && isSameBoard({ uuid, macs: [] }, machine) !== false
 
 /** Undefined if the facts do not tell. */
 type Sign = boolean | undefined
@@ -103,11 +91,11 @@ const signsOf = (known: HardwareFacts, seen: HardwareFacts): readonly [Sign, Sig
 const hasMainCardOf = ({ macs: [main] }: HardwareFacts, { macs }: HardwareFacts): Sign =>
   main === undefined || macs.length === 0 ? undefined : macs.includes(main)
 
-const hasUuid = ({ smbiosUuid }: HardwareFacts): boolean => usableUuid(smbiosUuid) !== undefined
+const hasUuid = ({ uuid }: HardwareFacts): boolean => usableUuid(uuid) !== undefined
 
 function isSameBoard(a: HardwareFacts, b: HardwareFacts): Sign {
   if (a.serial !== undefined && b.serial !== undefined && a.serial !== b.serial) return false
-  const [first, second] = [usableUuid(a.smbiosUuid), usableUuid(b.smbiosUuid)]
+  const [first, second] = [usableUuid(a.uuid), usableUuid(b.uuid)]
   if (first === undefined || second === undefined) return undefined
   return first === second || first === swapUuidByteOrder(second)
 }

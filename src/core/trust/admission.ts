@@ -5,7 +5,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { type HardwareFacts, isSameMachine, toHardwareFacts } from '../../base/machines/identity.ts'
+import { type HardwareFacts, isSameMachine } from '../../base/machines/identity.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import type { ClusterSettingsRecord } from '../records/schemas/cluster.ts'
 import type { DiskPermission, DiskRecord, MachineRecord } from '../records/schemas/machine.ts'
@@ -158,7 +158,7 @@ const isLive = (machine: MachineRecord, keyHash: string): boolean =>
 export const isAdmissionOf = (
   admission: AdmissionRecord,
   { keyHash, hardware }: Pick<AdmissionRequest, 'keyHash' | 'hardware'>,
-): boolean => admission.keyHash === keyHash || isSameMachine(toHardwareFacts(admission), hardware)
+): boolean => admission.keyHash === keyHash || isSameMachine(admission, hardware)
 
 /** The machine that asks for admission. The fields match those of its admission record. */
 export interface Applicant {

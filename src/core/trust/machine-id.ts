@@ -35,8 +35,8 @@ const idOfMac = (mac: string): string | undefined =>
  * The ids that a machine may already have, the most likely first. Any of its cards may have been the main card when it
  * got its id. Empty when it has neither a usable UUID nor a MAC address.
  */
-export const machineIdCandidates = ({ smbiosUuid, macs }: HardwareFacts): readonly MachineId[] =>
-  [usableUuid(smbiosUuid), ...macs.map(idOfMac)].filter((id) => id !== undefined).map(machineId)
+export const machineIdCandidates = ({ uuid, macs }: HardwareFacts): readonly MachineId[] =>
+  [usableUuid(uuid), ...macs.map(idOfMac)].filter((id) => id !== undefined).map(machineId)
 
 /** The ids that a new machine may take. It takes the second only if the first belongs to another machine. */
 export const newMachineIds = (facts: HardwareFacts): readonly MachineId[] =>

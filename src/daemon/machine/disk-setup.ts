@@ -126,11 +126,10 @@ async function readDiskInput({
   bootCluster,
   request,
 }: Pick<DiskSetup, 'devices' | 'host' | 'bootCluster' | 'request'>): Promise<DiskInput> {
-  const { smbiosUuid, macs } = await host.facts()
+  const { uuid, macs } = await host.facts()
   return {
     disks: await devices.list(),
-    machineIds:
-      request === undefined ? machineIdCandidates({ smbiosUuid, macs }) : [request.machineId],
+    machineIds: request === undefined ? machineIdCandidates({ uuid, macs }) : [request.machineId],
     clusterId: request?.clusterId ?? bootCluster,
     permission: request,
     failures: new Map(),

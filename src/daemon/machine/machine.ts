@@ -31,7 +31,7 @@ export async function machineFacts(
   clusterHost?: string,
 ): Promise<MachineFacts> {
   const host = systemHost()
-  const { smbiosUuid, macs, serial } = await host.facts()
+  const { uuid, macs, serial } = await host.facts()
   const externalAddresses = localAddresses().flatMap(({ address, isReachableFromOutside }) =>
     isReachableFromOutside ? [address] : [],
   )
@@ -51,7 +51,7 @@ export async function machineFacts(
   const firmwareMac = parseNonce((await kernelArgument('nonce')) ?? '')?.mac
   const bootMacs = firmwareMac === undefined ? [] : [firmwareMac, macAt(address) ?? firmwareMac]
   const allMacs = [...new Set([...macs, ...bootMacs])]
-  const identifiers = { uuid: smbiosUuid ?? '', macs: allMacs, ...(serial && { serial }) }
+  const identifiers = { uuid: uuid ?? '', macs: allMacs, ...(serial && { serial }) }
   return { name, ...identifiers, address, ...(await readDisks()) }
 }
 

@@ -1,5 +1,5 @@
 /** Finds the id of a machine that asks for its boot script. */
-import { isBootOf, toHardwareFacts } from '../../base/machines/identity.ts'
+import { isBootOf } from '../../base/machines/identity.ts'
 import { type Uuid, uuidForms } from '../../core/netboot/hardware.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
 import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
@@ -14,15 +14,14 @@ export function idsOfBootingMachine(
   admissions: readonly AdmissionRecord[],
 ): readonly string[] {
   const derivedIds: readonly string[] = [
-    ...(uuid === undefined ? [] : uuidForms(uuid)).flatMap((smbiosUuid) =>
-      machineIdCandidates({ smbiosUuid, macs: [] }),
+    ...(uuid === undefined ? [] : uuidForms(uuid)).flatMap((form) =>
+      machineIdCandidates({ uuid: form, macs: [] }),
     ),
-    ...machineIdCandidates({ smbiosUuid: undefined, macs: [mac] }),
+    ...machineIdCandidates({ uuid: undefined, macs: [mac] }),
   ]
   // A machine with a new mainboard may still own its disk, so its main card is enough.
   const matches = (hardware: AdmissionRecord['admittedHardware']): boolean =>
-    hardware !== undefined &&
-    (hardware.macs[0] === mac || isBootOf({ mac, uuid }, toHardwareFacts(hardware)))
+    hardware !== undefined && (hardware.macs[0] === mac || isBootOf({ mac, uuid }, hardware))
   const withCard = admissions.filter((each) => matches(each) || matches(each.admittedHardware))
   // Prefer admitted machines, because a machine that is not admitted may have reported another machine's network card.
   const admitted = withCard.filter(isApproved)

@@ -8,7 +8,6 @@ import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { toHardwareFacts } from '../../base/machines/identity.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import {
   type Profile,
@@ -86,7 +85,7 @@ export async function enrol(
   const ca = await context.clusterKeys.requireCa()
   const csr = await context.crypto.readCsr(csrPem)
   if (csr === undefined) throw badRequest('the certificate request is not valid')
-  if (newMachineIds(toHardwareFacts(facts)).length === 0) {
+  if (newMachineIds(facts).length === 0) {
     throw badRequest('the machine sent neither a usable UUID nor a MAC address')
   }
   const joining: JoiningMachine = { ...csr, facts, remoteAddress }
@@ -115,9 +114,8 @@ const badRequest = (message: string): JangadaError => new JangadaError('JGD_BAD_
 /** The id that the machine already has, if any, and then those that it may take. */
 async function readCandidateIds(
   { store }: EnrolContext,
-  { keyHash, facts }: JoiningMachine,
+  { keyHash, facts: hardware }: JoiningMachine,
 ): Promise<ReadonlySet<MachineId>> {
-  const hardware = toHardwareFacts(facts)
   const ownIds: MachineId[] = []
   for (const id of machineIdCandidates(hardware)) {
     const admission = await readLocalRecord(store, keyspace.admissions, id)
@@ -156,7 +154,7 @@ async function decideForMachine(
     const verdict = decideAdmission({
       proof: toProof(checked, profile, facts.disks),
       keyHash,
-      hardware: toHardwareFacts(facts),
+      hardware: facts,
       admission: admission?.value,
       machine: machine?.value,
     })

@@ -12,7 +12,7 @@ const hardwarePath = 'hardware.json'
 const macsMax = 64
 const hardwareSchema = Type.Object({
   v: Type.Literal(1),
-  smbiosUuid: Type.Union([Type.String(), Type.Null()]),
+  uuid: Type.Union([Type.String(), Type.Null()]),
   serial: Type.Optional(Type.String()),
   macs: Type.Array(Type.String(), { maxItems: macsMax }),
 })
@@ -21,9 +21,9 @@ const isHardwareFile = schemaGuard(hardwareSchema)
 /** Records that the state directory belongs to this hardware. */
 export async function writeHardware(
   disk: Disk,
-  { smbiosUuid, serial, macs }: HardwareFacts,
+  { uuid, serial, macs }: HardwareFacts,
 ): Promise<void> {
-  const hardware = { v: 1, smbiosUuid: smbiosUuid ?? null, serial, macs: macs.slice(0, macsMax) }
+  const hardware = { v: 1, uuid: uuid ?? null, serial, macs: macs.slice(0, macsMax) }
   await replaceFile(disk, hardwarePath, utf8(`${JSON.stringify(hardware, undefined, 2)}\n`))
 }
 
@@ -49,7 +49,7 @@ export async function checkHardware(
   current: HardwareFacts,
 ): Promise<HardwareFacts | undefined> {
   const recorded = await readHardware(disk)
-  const expected = recorded ?? { smbiosUuid: uuidOfMachineId(machineId), macs: [] }
+  const expected = recorded ?? { uuid: uuidOfMachineId(machineId), macs: [] }
   if (!mayOwnDisk(expected, current)) {
     throw new JangadaError(
       'JGD_OTHER_HARDWARE',
@@ -67,9 +67,9 @@ export async function checkHardware(
  * stays too: before the network is up, a card that other machines also have may rank first.
  */
 function mergeHardware(current: HardwareFacts, recorded: HardwareFacts | undefined): HardwareFacts {
-  const { smbiosUuid, serial, macs = [] } = recorded ?? {}
+  const { uuid, serial, macs = [] } = recorded ?? {}
   return {
-    smbiosUuid: current.smbiosUuid ?? smbiosUuid,
+    uuid: current.uuid ?? uuid,
     serial: current.serial ?? serial,
     macs: [...new Set([...macs.slice(0, 1), ...current.macs, ...macs])].slice(0, macsMax),
   }
@@ -80,7 +80,7 @@ async function readHardware(disk: Disk): Promise<HardwareFacts | undefined> {
   try {
     const value: unknown = JSON.parse(fromUtf8(await disk.readFile(hardwarePath)))
     if (!isHardwareFile(value)) return undefined
-    return { smbiosUuid: value.smbiosUuid ?? undefined, serial: value.serial, macs: value.macs }
+    return { uuid: value.uuid ?? undefined, serial: value.serial, macs: value.macs }
   } catch {
     // A damaged file counts as missing: `checkAndRecordHardware` then compares the hardware with the
     // machine's id, and writes the file again.
@@ -88,5 +88,5 @@ async function readHardware(disk: Disk): Promise<HardwareFacts | undefined> {
   }
 }
 
-const describe = ({ smbiosUuid, serial, macs }: HardwareFacts): string =>
-  `UUID ${smbiosUuid ?? 'unknown'}, serial number ${serial ?? 'unknown'}, network cards ${macs.join(' ') || 'unknown'}`
+const describe = ({ uuid, serial, macs }: HardwareFacts): string =>
+  `UUID ${uuid ?? 'unknown'}, serial number ${serial ?? 'unknown'}, network cards ${macs.join(' ') || 'unknown'}`

@@ -7,7 +7,6 @@
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { errorCodes, isJangadaError, JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../base/ids.ts'
-import { toHardwareFacts } from '../../base/machines/identity.ts'
 import type { DiskPermission } from '../../core/records/schemas/machine.ts'
 import { checkCertificate } from '../../core/trust/certificate.ts'
 import { newMachineIds } from '../../core/trust/machine-id.ts'
@@ -157,7 +156,7 @@ export async function confirmMembership(
   } catch (error) {
     // Enrol again only if the id would stay the same. With a different id, the machine would appear in the cluster
     // twice.
-    const hasSameId = newMachineIds(toHardwareFacts(input.facts))[0] === ownId
+    const hasSameId = newMachineIds(input.facts)[0] === ownId
     if (!isJangadaError(error, 'JGD_KEY_UNKNOWN') || !hasSameId) throw error
     const newKey = { ...input, key: await deps.crypto.generateKey() }
     return { isNew: true, outcome: await joinWithNonce(deps, proof, newKey) }

@@ -3,7 +3,7 @@ import { assert } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
-import { isBootOf, toHardwareFacts } from '../../base/machines/identity.ts'
+import { isBootOf } from '../../base/machines/identity.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { verifyNonce, type NonceClaims, type NonceGrant } from '../../core/netboot/nonce.ts'
 import { clusterSettings, nonces, tokens } from '../../core/records/keyspace.ts'
@@ -148,7 +148,7 @@ async function isForMachine(
   { facts, remoteAddress }: JoiningMachine,
 ): Promise<boolean> {
   const address = parseIpv4(remoteAddress)
-  if (!isBootOf(claims, toHardwareFacts(facts)) || address === undefined) return false
+  if (!isBootOf(claims, facts) || address === undefined) return false
   if (address === claims.address) return true
   return claims.mayChangeLink === true && isBound(store, { mac: claims.mac, address })
 }

@@ -143,10 +143,10 @@ async function readTextFile(file: string, bytesMax: number): Promise<string | nu
  */
 export async function readHostFacts(root: string): Promise<HostFacts> {
   const at = (name: string): string => path.join(root, name)
-  const smbiosUuid = await firstLine(at('sys/class/dmi/id/product_uuid'))
+  const uuid = await firstLine(at('sys/class/dmi/id/product_uuid'))
   const serial = (await firstLine(at('sys/class/dmi/id/product_serial'))) ?? ''
   return {
-    smbiosUuid: smbiosUuid === '' ? undefined : smbiosUuid?.toLowerCase(),
+    uuid: uuid === '' ? undefined : uuid?.toLowerCase(),
     ...(serial === '' || hasControlCharacters(serial) ? {} : { serial: serial.slice(0, 64) }),
     macs: rankCards(await readNetworkCards(root)),
     bootId: (await firstLine(at('proc/sys/kernel/random/boot_id'))) ?? '',

@@ -74,7 +74,7 @@ export interface HostMemory {
 
 export interface HostFacts {
   /** The SMBIOS UUID that the firmware reports. Undefined when there is none. */
-  readonly smbiosUuid: string | undefined
+  readonly uuid: string | undefined
   /** The SMBIOS serial number. Absent when there is none. */
   readonly serial?: string
   /** Permanent MAC addresses, lower-case with colons, in the order of `rankCards`. */

@@ -14,8 +14,8 @@ const otherUuid = 'a0e1c2d3-1111-4222-8333-444455556666'
 const sample = '03000200-0400-0500-0006-000700080009'
 
 /** Each letter of `cards` stands for a MAC address. */
-const facts = (smbiosUuid: string | undefined, cards: string, serial?: string): HardwareFacts => ({
-  smbiosUuid,
+const facts = (board: string | undefined, cards: string, serial?: string): HardwareFacts => ({
+  uuid: board,
   serial,
   macs: cards.split(''),
 })

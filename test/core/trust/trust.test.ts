@@ -82,7 +82,7 @@ const machine = (status: MachineRecord['status'], keyHash: string): MachineRecor
 const requestWithNonce = (overrides: Partial<AdmissionRequest> = {}): AdmissionRequest => ({
   proof: { kind: 'nonce', policy: 'sticky', mayVote: false },
   keyHash: key('2'),
-  hardware: { smbiosUuid: undefined, macs },
+  hardware: { uuid: undefined, macs },
   admission: undefined,
   machine: undefined,
   ...overrides,
@@ -94,10 +94,7 @@ t.test('the machine id is the SMBIOS UUID, unless that is unusable', async (t) =
   const uuid = '4C4C4544-0042-3510-8051-B7C04F4D3732'
   const mac = '52:54:00:12:34:56'
   const byMac = '6a616e676164616d6163525400123456'
-  t.same(machineIdCandidates({ smbiosUuid: uuid, macs: [mac] }), [
-    '4c4c4544004235108051b7c04f4d3732',
-    byMac,
-  ])
+  t.same(machineIdCandidates({ uuid, macs: [mac] }), ['4c4c4544004235108051b7c04f4d3732', byMac])
   for (const junk of [
     undefined,
     '',
@@ -109,11 +106,11 @@ t.test('the machine id is the SMBIOS UUID, unless that is unusable', async (t) =
     'fefefefe-fefe-fefe-fefe-fefefefefefe',
   ]) {
     t.equal(usableUuid(junk), undefined, String(junk))
-    t.same(machineIdCandidates({ smbiosUuid: junk, macs: [mac] }), [byMac])
+    t.same(machineIdCandidates({ uuid: junk, macs: [mac] }), [byMac])
   }
-  t.same(machineIdCandidates({ smbiosUuid: undefined, macs: [] }), [])
+  t.same(machineIdCandidates({ uuid: undefined, macs: [] }), [])
   const cards = {
-    smbiosUuid: '',
+    uuid: '',
     macs: [mac, '00:00:00:00:00:00', '01:00:5e:00:00:01', '02:00:00:00:00:01'],
   }
   t.same(
@@ -318,10 +315,10 @@ t.test('a live machine never enrols again under another key', async (t) => {
 })
 
 t.test('two machines with one UUID: the second gets its id from its MAC address', async (t) => {
-  const smbiosUuid = '4c4c4544-0042-3510-8051-b7c04f4d3732'
+  const uuid = '4c4c4544-0042-3510-8051-b7c04f4d3732'
   const other = {
-    admission: joinedAdmission({ uuid: smbiosUuid }),
-    hardware: { smbiosUuid, macs: ['52:54:00:00:00:99'] },
+    admission: joinedAdmission({ uuid }),
+    hardware: { uuid, macs: ['52:54:00:00:00:99'] },
   }
   t.same(decideAdmission(requestWithNonce(other)), { kind: 'otherHardware' })
   t.same(decideAdmission(requestWithToken(other)), { kind: 'otherHardware' })

@@ -226,8 +226,8 @@ t.test('a disk of another cluster is untouched until an operator allows erasing 
 t.test('a disk that was moved to another machine is not used', async (t) => {
   const { machine, disk } = makeUsedDisk(t)
   const facts = await machine.host.facts()
-  const smbiosUuid = '4c4c4544-0000-1000-8000-000000000001'
-  const changed = { ...facts, smbiosUuid, macs: ['52:54:00:00:00:01'] }
+  const uuid = '4c4c4544-0000-1000-8000-000000000001'
+  const changed = { ...facts, uuid, macs: ['52:54:00:00:00:01'] }
   machine.host = { ...machine.host, facts: async () => changed }
   const before = sectorsWritten(disk)
   t.match(await machine.boot(), {
@@ -236,7 +236,7 @@ t.test('a disk that was moved to another machine is not used', async (t) => {
   t.equal(sectorsWritten(disk), before, 'nothing was written, because the other machine may use it')
   t.notOk(isMounted(machine.pathOf('disk')))
   // With a new mainboard, the machine still has its network card.
-  machine.host = { ...machine.host, facts: async () => ({ ...facts, smbiosUuid }) }
+  machine.host = { ...machine.host, facts: async () => ({ ...facts, uuid }) }
   t.match(await machine.boot(), { disks: [{ status: 'used' }] })
 })
 
@@ -365,8 +365,8 @@ t.test(
   async (t) => {
     const { machine, disk } = makeUsedDisk(t)
     const facts = await machine.host.facts()
-    const smbiosUuid = '4c4c4544-0000-1000-8000-000000000001'
-    const changed = { ...facts, smbiosUuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
+    const uuid = '4c4c4544-0000-1000-8000-000000000001'
+    const changed = { ...facts, uuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
     machine.host = { ...machine.host, facts: async () => changed }
     await machine.boot()
     for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.pathOf('disk'))

@@ -170,7 +170,7 @@ export class AgentFixture {
       hostname: () => 'n1',
       facts: () =>
         Promise.resolve({
-          smbiosUuid: undefined,
+          uuid: undefined,
           macs: [],
           bootId: this.bootId,
           cpus: 4,

@@ -9,11 +9,11 @@ import { directoryDisk } from '../../../src/platform/files/disk.ts'
 
 const id = machineId('4f1c5bd20f3a4b529d7e1c2b3a4d5e6f')
 const ownHardware = {
-  smbiosUuid: '4f1c5bd2-0f3a-4b52-9d7e-1c2b3a4d5e6f',
+  uuid: '4f1c5bd2-0f3a-4b52-9d7e-1c2b3a4d5e6f',
   macs: ['52:54:00:00:00:01'],
 }
 const otherHardware = {
-  smbiosUuid: 'a0e1c2d3-1111-4222-8333-444455556666',
+  uuid: 'a0e1c2d3-1111-4222-8333-444455556666',
   macs: ['52:54:00:00:00:02'],
 }
 
@@ -41,9 +41,9 @@ t.test('a card that is missing at one start is still known at the next', async (
   const [first, second] = ['52:54:00:00:00:01', '52:54:00:00:00:02'] as const
   // Many boards have no UUID of their own, and a driver may load after the agent has started.
   for (const macs of [[first, second], [second], [first]]) {
-    await checkAndRecordHardware(disk, id, { smbiosUuid: undefined, macs })
+    await checkAndRecordHardware(disk, id, { uuid: undefined, macs })
   }
-  const other = { smbiosUuid: undefined, macs: ['52:54:00:00:00:03'] }
+  const other = { uuid: undefined, macs: ['52:54:00:00:00:03'] }
   await t.rejects(checkAndRecordHardware(disk, id, other), { code: 'JGD_OTHER_HARDWARE' })
 })
 

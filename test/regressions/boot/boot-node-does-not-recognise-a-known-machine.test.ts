@@ -24,8 +24,8 @@ const uuidInDhcp = '00eeffc0-2211-4433-5566-778899aabbcc'
 const otherUuids = ['1', 'f'].map((digit) => digit + uuid.slice(1))
 const lowerMac = '52:54:00:00:00:01'
 
-const idOf = ({ uuid: smbiosUuid, macs }: Pick<AdmissionRecord, 'uuid' | 'macs'>) =>
-  assertPresent(machineIdCandidates({ smbiosUuid, macs })[0], 'an id')
+const idOf = (hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>) =>
+  assertPresent(machineIdCandidates(hardware)[0], 'an id')
 
 function pendingAdmission(
   hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>,

@@ -17,7 +17,7 @@ import { clock, ids, machine, makeNode } from '../../node/api/fixture.ts'
 import { runLoopTurns, simulatedLink } from '../../node/boot/simulated-link.ts'
 
 const uuid = parseUuid('c0ffee00-1122-3344-5566-778899aabbcc')!
-const idOf = (smbiosUuid?: string) => machineIdCandidates({ smbiosUuid, macs: [mac] })[0]!
+const idOf = (board?: string) => machineIdCandidates({ uuid: board, macs: [mac] })[0]!
 const applicant = (machineId: MachineId, name: string) => ({
   machineId,
   name,

@@ -1,6 +1,6 @@
 /** Keeps this machine's record up to date: collects the facts about the machine, and registers it until that succeeds. */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { hasLeftBoard, toHardwareFacts } from '../../../base/machines/identity.ts'
+import { hasLeftBoard } from '../../../base/machines/identity.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { EngineInfo } from '../../../ports/engine/containers.ts'
 import type { HostFacts } from '../../../ports/host/host.ts'
@@ -42,7 +42,7 @@ export class Registration {
       const host = await this.#options.hostFacts
       await this.#options.machineDevices.firstRead
       const outcome = await register(this.#options, (admission) => {
-        const admitted = admission && toHardwareFacts(admission.admittedHardware ?? admission)
+        const admitted = admission?.admittedHardware ?? admission
         const hasLeft = admitted && hasLeftBoard(admitted, host)
         return { ...this.#machineFacts(host), ...(hasLeft && { hasLeftBoard: true }) }
       })

@@ -257,7 +257,7 @@ async function findHardware(context: ApiContext, text: string): Promise<FoundHar
   const mac = parseMac(text)
   const byMac = mac && admissionsByMac(all).get(mac)
   if (mac !== undefined && byMac === undefined) {
-    const ids = newMachineIds({ smbiosUuid: undefined, macs: [mac] })
+    const ids = newMachineIds({ uuid: undefined, macs: [mac] })
     return { name: mac, hardware: { macs: [mac], uuid: undefined, serial: undefined }, ids }
   }
   const uuid = parseUuid(text)

@@ -30,7 +30,7 @@ t.test('an operator sees which boot profile applies to a machine, and why', asyn
   const [admission] = (await node.store.range(keyspace.admissions.range, 'local')).items
   const admitted = admission && keyspace.admissions.read(admission)?.value
   const macs = ['52:54:00:00:00:02']
-  const [id] = machineIdCandidates({ smbiosUuid: '', macs })
+  const [id] = machineIdCandidates({ uuid: '', macs })
   if (admitted === undefined || id === undefined)
     throw new Error('expected an admission record for the first machine')
   const admittedHardware = { macs, uuid: '' }
