@@ -2,6 +2,7 @@
  * Decides which machine a BMC belongs to. A BMC is *verified* if exactly one admitted machine has its system UUID, and no
  * other BMC has that UUID. Only a verified BMC proves that a machine is off, or cuts the power without an operator.
  */
+import { swapUuidByteOrder } from '../../base/machines/identity.ts'
 import type { BmcRecord } from '../records/schemas/power.ts'
 
 export interface Claimant {
@@ -20,12 +21,8 @@ export interface BmcOwner {
 }
 
 /** BMCs send a UUID in the order of its text, in that of SMBIOS, or backwards, as IPMI specifies. */
-function byteOrdersOf(uuid: string): ReadonlySet<string> {
-  const reversed = (from: number, to: number): string =>
-    (uuid.slice(from, to).match(/../g) ?? []).toReversed().join('')
-  const smbios = reversed(0, 8) + reversed(8, 12) + reversed(12, 16) + uuid.slice(16)
-  return new Set([uuid, smbios, reversed(0, 32)])
-}
+const byteOrdersOf = (uuid: string): ReadonlySet<string> =>
+  new Set([uuid, swapUuidByteOrder(uuid), (uuid.match(/../g) ?? []).toReversed().join('')])
 
 /** Returns the owner of each BMC that has one. A machine owns at most one BMC, and one that names it comes first. */
 export function findBmcOwners<Bmc extends Pick<BmcRecord, 'address' | 'machine'>>(
