@@ -4,6 +4,7 @@
  */
 import { copyFileSync, mkdirSync, rmSync } from 'node:fs'
 import path from 'node:path'
+import { withArchitecture } from '../src/base/machines/architecture.ts'
 import { buildBinary } from './lib/binary.mjs'
 import { checkKey, signSums, sumsFile, writeSums } from './lib/checksums.mjs'
 import { buildSystemImage } from './lib/image.mjs'
@@ -36,9 +37,8 @@ function readArguments(words) {
 
 /** Writes the files of one architecture. Their names do not depend on the computer that builds them. */
 async function addBuild({ architecture, binary, image }) {
-  const suffix = architecture === 'amd64' ? '' : `-${architecture}`
   const [binaryFile, imageName] = ['jangada', 'jangada-image'].map((name) =>
-    path.join(directory, `${name}${suffix}`),
+    path.join(directory, withArchitecture(name, architecture)),
   )
   copyFileSync(binary, binaryFile)
   copyFileSync(image.path, `${imageName}.tar.zst`)

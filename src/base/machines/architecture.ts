@@ -16,3 +16,7 @@ export const parseArchitecture = (name: string): Architecture | undefined =>
 /** Reads a platform of Docker, such as `linux/arm64/v8` or `amd64`, without its variant. Undefined for another platform. */
 export const parsePlatform = (platform: string): Architecture | undefined =>
   parseArchitecture(platform.toLowerCase().replace(/^linux\/|\/v?\d[\d.]*$/g, ''))
+
+/** The name of a release's file or a stored image for an architecture: `NAME` for amd64, and `NAME-arm64`. */
+export const withArchitecture = (name: string, architecture: Architecture): string =>
+  architecture === 'amd64' ? name : `${name}-${architecture}`

@@ -5,7 +5,7 @@
 import { assertPresent } from '../assert.ts'
 import { toLatin1 } from '../encoding/bytes.ts'
 import { JangadaError } from '../errors.ts'
-import type { Architecture } from './architecture.ts'
+import { type Architecture, withArchitecture } from './architecture.ts'
 
 export interface BinaryInfo {
   readonly architecture: Architecture
@@ -47,10 +47,6 @@ export async function readBinaryInfo(chunks: AsyncIterable<Uint8Array>): Promise
   })
 }
 
-/** The name of the binary in a release. */
-export const binaryFileName = (architecture: Architecture): string =>
-  architecture === 'amd64' ? 'jangada' : `jangada-${architecture}`
-
 export interface MachineRelease {
   readonly name: string
   readonly architecture: Architecture
@@ -75,10 +71,12 @@ export function machinesWithBinary<Machine extends MachineRelease>(
   }
   const left = machines.find((each) => !covered.has(each.architecture) && each.version !== version)
   if (left === undefined) return machines.filter(({ architecture }) => covered.has(architecture))
-  const files = [...covered, left.architecture].map(binaryFileName).toSorted().join(' ')
+  const files = [...covered, left.architecture].map((each) => withArchitecture('jangada', each))
   throw new JangadaError(
     'JGD_CONFLICT',
     `${left.name} would stay at ${left.version}, because the ${left.architecture} binary of ${version} is missing`,
-    { hint: `name all binaries of ${version}: jangada cluster upgrade ${files}` },
+    {
+      hint: `name all binaries of ${version}: jangada cluster upgrade ${files.toSorted().join(' ')}`,
+    },
   )
 }

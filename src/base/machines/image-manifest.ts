@@ -5,7 +5,7 @@
 import { toHex, utf8 } from '../encoding/bytes.ts'
 import { sha1 } from '../encoding/sha1.ts'
 import { JangadaError } from '../errors.ts'
-import { type Architecture, architectures } from './architecture.ts'
+import { type Architecture, architectures, withArchitecture } from './architecture.ts'
 import { isKernelArgument } from './kernel-argument.ts'
 
 /** The version of the image format. It is increased when earlier releases cannot boot from new images. */
@@ -69,10 +69,7 @@ export const isImageName = (text: string): boolean => plainName.test(text) && te
  * be either of them, and may end in `.next` or `.previous`.
  */
 export const imageNameFor = (name: string, architecture: Architecture): string =>
-  name.replace(
-    /(?:-arm64)*(\.next|\.previous|)$/,
-    architecture === 'amd64' ? '$1' : `-${architecture}$1`,
-  )
+  name.replace(/(?:-arm64)*(?=(?:\.next|\.previous|)$)/, withArchitecture('', architecture))
 
 export const isSha256 = (text: string): boolean => digest.test(text)
 

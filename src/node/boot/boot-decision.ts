@@ -1,8 +1,7 @@
 /** Decides what a machine does when it asks a boot node for its script. `http.ts` renders the decision for the loader. */
 import { assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
-import type { Architecture } from '../../base/machines/architecture.ts'
-import { binaryFileName } from '../../base/machines/binaries.ts'
+import { type Architecture, withArchitecture } from '../../base/machines/architecture.ts'
 import {
   type ImageFile,
   type imageFileNames,
@@ -156,7 +155,7 @@ async function findBinary(
   const sha256 = cluster.storedBinary(architecture)
   if (sha256 !== undefined && (await assets.stat(sha256)) !== undefined) return sha256
   const problem = sha256 === undefined ? 'in its version' : 'yet. If this lasts'
-  const command = `jangada cluster upgrade ${binaryFileName(architecture)} --yes`
+  const command = `jangada cluster upgrade ${withArchitecture('jangada', architecture)} --yes`
   return { reason: `this node has no binary for ${architecture} ${problem}: run "${command}"` }
 }
 
