@@ -5,8 +5,8 @@ import type { Binary, Release, UpgradeRecord } from '../records/schemas/upgrade.
 
 /** `binaries` have one version. */
 export function toBinaryRelease(binaries: readonly Binary[]): Release {
-  const { sha256, size, version, featureLevel } = assertPresent(binaries[0], 'a binary')
-  return { sha256, size, version, featureLevel, binaries: [...binaries] }
+  const { sha256, version, featureLevel } = assertPresent(binaries[0], 'a binary')
+  return { sha256, version, featureLevel, binaries: [...binaries] }
 }
 
 export const binaryFor = (

@@ -77,8 +77,7 @@ export function toRelease(manifest: ImageManifest): Release {
       { hint: 'replace it with "jangada boot image import", and reboot its machines' },
     )
   }
-  const size = manifest.files.reduce((sum, file) => sum + file.size, 0)
-  return { sha256, imageId: imageIdOf(manifest), size, version: manifest.version, featureLevel: 0 }
+  return { sha256, imageId: imageIdOf(manifest), version: manifest.version, featureLevel: 0 }
 }
 
 /** The fields that identify a release. */

@@ -262,7 +262,6 @@ const releaseSchema = namedSchema(
   fieldsOf(upgradeSchema.properties.to, {
     sha256: 'The digest of the first binary, or of the root image in a system image.',
     imageId: 'The id of a system image. It covers all files and the kernel arguments.',
-    size: 'In bytes.',
     version: 'The version of the binary or image.',
     featureLevel: 'The highest feature level that the binary knows. 0 for a system image.',
     binaries: 'The binary for each architecture. Absent for a system image.',

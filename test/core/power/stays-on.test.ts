@@ -38,7 +38,7 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   const missed = { state: 'done' as const, absent: [own.id] }
   t.match(why({ upgrade: missed }), 'upgrade')
   t.equal(why({ upgrade: missed, isUpgraded: true }), undefined)
-  const to = { sha256: '', size: 1, version: '0.2.0', featureLevel: 1 }
+  const to = { sha256: '', version: '0.2.0', featureLevel: 1 }
   const missedBinary = { to, attempt: 1, source: '', absent: [...missed.absent] }
   t.match(why({ upgrade: { state: 'done', absent: [], missedBinary } }), 'upgrade')
 })

@@ -6,7 +6,7 @@ import { completeUpgrade, revertUpgrade, startUpgrade } from '../../../src/core/
 
 const release = (digit: string) => ({
   ...{ version: digit, featureLevel: 1 },
-  ...{ size: 1, sha256: digit.repeat(64) },
+  sha256: digit.repeat(64),
 })
 const conditions = { featureLevel: 1, lost: [] }
 

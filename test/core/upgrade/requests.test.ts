@@ -13,7 +13,6 @@ import {
 const release = (version: string, featureLevel = 1): Release => ({
   version,
   featureLevel,
-  size: 1,
   sha256: version.replaceAll('.', '').padEnd(64, '0'),
 })
 const [first, second, third] = [release('0.1.0'), release('0.2.0', 6), release('0.2.1', 6)]

@@ -331,7 +331,7 @@ t.test('a binary upgrade ends a drain left over from an image upgrade', async (t
   const worker = cluster.machines[3]!
   const drain = { sinceMs: 1, byUpgrade: true } as const
   await write(cluster, machines.put({ ...recordOf(cluster, worker), drain }, worker.id))
-  const to = { sha256: nextRoot, size: 1, version: '0.2.0', featureLevel: 1 }
+  const to = { sha256: nextRoot, version: '0.2.0', featureLevel: 1 }
   const progress = { state: 'running' as const, reason: '', attempt: 1, absent: [] }
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: worker.id, ...progress, ...times }

@@ -233,7 +233,6 @@ t.test('an upgrade warns about machines that the previous upgrade missed', async
   const to = {
     sha256: nextSha256,
     imageId: '2'.repeat(32),
-    size: 1,
     version: 'version-2',
     featureLevel: 0,
   }

@@ -28,7 +28,6 @@ const releaseSchema = Type.Object({
   sha256: digest,
   /** The id of a system image, which covers all its parts. Absent for a binary. */
   imageId: Type.Optional(hexId),
-  size: count,
   version: text,
   /** The highest feature level that the binary supports. 0 for a system image. */
   featureLevel: count,

@@ -3267,11 +3267,6 @@ export interface Release {
    */
   imageId?: string
   /**
-   * In bytes.
-   * @min 0
-   */
-  size: number
-  /**
    * The version of the binary or image.
    * @maxLength 1024
    */
