@@ -46,7 +46,7 @@ const rateMax = 10_000
  * The largest allowed quota. It bounds the number of keys in the store, because each stored batch of job results needs
  * a key and may be as small as 128 KiB.
  */
-const quotaMibMax = 16_384
+const quotaMibRange = { min: 1, max: 16_384 }
 
 export interface Setting {
   readonly name: string
@@ -147,19 +147,11 @@ export function findSettingsConflict(settings: ClusterSettingsRecord): string | 
   )
 }
 
-function quotaSetting(subject: 'results' | 'tables'): Setting {
-  const field = `${subject}QuotaMib` as const
-  return {
+const quotaSetting = (subject: 'results' | 'tables'): Setting =>
+  numberSetting(`${subject}QuotaMib`, quotaMibRange, {
     name: `${subject}-quota-mib`,
-    values: `1 to ${quotaMibMax}`,
     description: `MiB that the ${subject} of all jobs may take on the disk of each member`,
-    read: (settings) => String(settings[field] ?? defaults[field]),
-    withValue: (settings, text) => {
-      const mib = text === '' ? defaults[field] : /^\d+$/.test(text) ? Number(text) : 0
-      return mib >= 1 && mib <= quotaMibMax ? { ...settings, [field]: mib } : undefined
-    },
-  }
-}
+  })
 
 /** A time that is off by default. The record lacks it then. */
 const secondsOrOff = (
@@ -195,7 +187,7 @@ const textSetting = (
 })
 
 const numberSetting = (
-  field: 'imageGcFloorPercent' | 'powerOnTimeoutSeconds' | 'systemImageMaxAgeDays',
+  field: Extract<keyof typeof defaults, `${string}${'Percent' | 'Seconds' | 'Days' | 'Mib'}`>,
   range: { readonly min: number; readonly max: number },
   texts: Pick<Setting, 'name' | 'description'> & Partial<Pick<Setting, 'values'>>,
 ): Setting => ({
