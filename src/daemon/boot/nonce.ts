@@ -6,6 +6,7 @@ import { describeError } from '../../base/errors.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { nonceInScript, nonceLifetimeSeconds, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
+import { ownArchitecture } from '../../platform/version.ts'
 import type { BootProof } from '../../node/enrol/join.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
 import type { Log } from '../../ports/log.ts'
@@ -47,6 +48,7 @@ export async function requestBootNonce(
   const query = new URLSearchParams({
     mac,
     serial: serial ?? '',
+    arch: ownArchitecture(),
     ...(uuid === undefined ? {} : { uuid }),
   })
   for (const base of [binaryUrl, ...[...links, ...servers].map((server) => `http://${server}`)]) {

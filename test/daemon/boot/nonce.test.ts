@@ -3,6 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import t from 'tap'
 import { hasExpired, requestBootNonce } from '../../../src/daemon/boot/nonce.ts'
+import { ownArchitecture } from '../../../src/platform/version.ts'
 import { mac, uuid } from '../../core/netboot/clients.ts'
 import { silent } from '../../node/enrol/fixture.ts'
 
@@ -24,7 +25,8 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
   const boot = { nonce: nonceWith('a'), binaryUrl, servers: [], links: [] }
   t.equal(await requestBootNonce(boot, silent, facts), nonceWith('b'))
   t.equal(requests[0]?.pathname, '/boot/script.ipxe')
-  t.same(Object.fromEntries(requests[0]?.searchParams ?? []), { mac, uuid, serial: '7XK2' })
+  const query = Object.fromEntries(requests[0]?.searchParams ?? [])
+  t.same(query, { mac, uuid, serial: '7XK2', arch: ownArchitecture() })
   t.equal(await requestBootNonce(boot, silent, facts), undefined, 'a wait script has no nonce')
   scripts.push(`kernel http://n2/vmlinuz jangada.nonce=${nonceWith('c')} BOOTIF=01`)
   const stoppedNode = { ...boot, binaryUrl: 'http://127.0.0.1:1/', servers: [`127.0.0.1:${port}`] }
