@@ -12,6 +12,7 @@ export const earlierBinary = path.join(directory, 'earlier')
 const translation = `#!/bin/sh
 case "$1 $2" in
   daemon\\ *) shift; set -- up "$@" ;;
+  join\\ *) export JANGADA_TOKEN="$(cat)" ;;
   'token add') shift 2; set -- token create "$@" ;;
   'machine label') shift 2; set -- metadata "$@" ;;
   'cluster set') shift 2; set -- settings "$@" ;;
