@@ -1,6 +1,6 @@
 /**
  * Decides when the leader asks the BMC of a lost machine, and when it power-cycles that machine. Times are on the leader's
- * monotonic clock. A new leader starts from zero, so an election can delay a power cycle, but never causes an early one.
+ * monotonic clock. A new leader starts from zero: it waits the full time for each lost machine, and forgets earlier cycles.
  */
 import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
