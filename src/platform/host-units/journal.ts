@@ -33,11 +33,15 @@ export async function* readJournal(
   { tail, sinceUs, follow }: LogOptions,
   signal: AbortSignal,
 ): AsyncGenerator<readonly OutputLine[]> {
+  // With a number of lines, journalctl 257 skips the first entries that follow if the unit has none yet.
+  let count = follow ? undefined : tail
+  if (follow && tail !== undefined)
+    for await (const _ of readJournal(unit, { tail: 1, follow: false }, signal)) count = tail
   const options = [
     '--output=json',
     '--output-fields=MESSAGE',
     '--all',
-    `--lines=${tail ?? 'all'}`,
+    `--lines=${count ?? 'all'}`,
     ...(sinceUs === undefined ? [] : [sinceOption(sinceUs)]),
     ...(follow ? ['--follow'] : []),
   ]
