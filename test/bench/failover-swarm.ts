@@ -11,7 +11,7 @@ import { containersOn, isRunning } from '../../rack/demo/view.ts'
 import type { Rack } from '../../rack/rack.ts'
 import { until } from '../../rack/until.ts'
 
-export interface SwarmCut {
+export interface PeerCut {
   readonly victim: string
   readonly role: 'leader' | 'follower'
   /** The number of containers that ran on the victim. */
@@ -37,13 +37,13 @@ export async function swarmCuts(
   rack: Rack,
   cuts: number,
   progress: (line: string) => void,
-): Promise<readonly SwarmCut[]> {
+): Promise<readonly PeerCut[]> {
   const hosts = hostNames(rack)
   await startSwarm(rack)
   const [first = ''] = hosts
   for (let at = 1; at <= serviceCount; at += 1) await createService(rack, first, serviceName(at))
   await untilContainersRun(rack, hosts, serviceCount)
-  const outcomes: SwarmCut[] = []
+  const outcomes: PeerCut[] = []
   // The first cut is not counted. It only changes the containers per host from an even split to 6, 6 and 0.
   for (let cut = 0; cut <= cuts; cut += 1) {
     const outcome = await cutOnce(rack, hosts, cut)
@@ -88,7 +88,7 @@ const createService = (rack: Rack, host: string, service: string): Promise<strin
     ...['--stop-grace-period', '1s', swarmImage, 'sleep', '100000'],
   ])
 
-async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promise<SwarmCut> {
+async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promise<PeerCut> {
   const [observer = ''] = hosts
   const leader = await leaderOf(rack, observer)
   const counts = await countContainers(rack, hosts)
@@ -102,7 +102,7 @@ async function cutOnce(rack: Rack, hosts: readonly string[], cut: number): Promi
   const lost = (await containersOn(rack, [victim])).filter(isRunning).map(({ unit }) => unit)
   const options = { timeoutMs: replacedTimeoutMs }
   const { replacements } = await cutPowerAndWait(rack, victim, others, lost, undefined, options)
-  const outcome: SwarmCut = {
+  const outcome: PeerCut = {
     victim,
     role: victim === leader ? 'leader' : 'follower',
     lost: lost.length,

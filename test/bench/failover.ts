@@ -29,6 +29,7 @@ import { until } from '../../rack/until.ts'
 import { timeDockerOnlyStart } from './docker-only.ts'
 import { type Figure, median, medianAndWorst, singleFigure } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
+import { nomadCuts } from './nomad.ts'
 import { withRack } from './rack.ts'
 
 const unitCount = 12
@@ -55,14 +56,15 @@ ExecStart=/usr/bin/docker run busybox:jangada true
 
 export interface FailoverOptions {
   readonly cuts: number
-  /** The number of power cuts with Docker Swarm, afterwards on the same hosts. 0 skips Docker Swarm. */
+  /** The numbers of power cuts with the peers, afterwards on the same hosts. 0 skips a peer. */
+  readonly nomadCuts: number
   readonly swarmCuts: number
   /** Before the first cut, Docker's container start time without Jangada is measured this many times. */
   readonly dockerOnlyRounds: number
 }
 
 export function benchFailover(
-  { cuts, swarmCuts: swarmCutCount, dockerOnlyRounds }: FailoverOptions,
+  { cuts, dockerOnlyRounds, ...peerCuts }: FailoverOptions,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
@@ -91,12 +93,8 @@ export function benchFailover(
       failoverSeconds.push(outcome.lastStartedMs / 1000)
       if (outcome.writeMs !== undefined) writeRecoveryMs.push(outcome.writeMs)
     }
-    const swarmFigures =
-      swarmCutCount === 0
-        ? []
-        : await measureSwarm(deployment, swarmCutCount, failoverSeconds, progress)
     return [
-      ...swarmFigures,
+      ...(await measurePeers(deployment, peerCuts, median(failoverSeconds), progress)),
       ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, noGoal),
       ...medianAndWorst(
         'power cut → last of six containers elsewhere',
@@ -201,11 +199,16 @@ const againstBaseline = (name: string, value: number): Figure => ({
   samples: [value],
 })
 
-/** Measures Docker Swarm on the same hosts. Its figures have no goal, because only the ratio matters. */
-async function measureSwarm(
+const peers = [
+  { name: 'Nomad', option: 'nomadCuts', measure: nomadCuts, ratioGoal: 0.15 },
+  { name: 'Swarm', option: 'swarmCuts', measure: swarmCuts, ratioGoal: Infinity },
+] as const
+
+/** Stops Jangada, and measures the peers on the same hosts. */
+async function measurePeers(
   { rack, units }: ExpectedUnits,
-  cuts: number,
-  jangadaSeconds: readonly number[],
+  cuts: Pick<FailoverOptions, 'nomadCuts' | 'swarmCuts'>,
+  jangadaSeconds: number,
   progress: (line: string) => void,
 ): Promise<Figure[]> {
   const hosts = hostNames(rack)
@@ -215,25 +218,19 @@ async function measureSwarm(
     (await containersOn(rack, hosts)).length === 0 ? true : undefined,
   )
   for (const host of hosts) await rack.stopService(host, 'jangada')
-  const outcomes = await swarmCuts(rack, cuts, progress)
-  return (['follower', 'leader'] as const).flatMap((role) => {
-    const samples = outcomes
-      .filter((each) => each.role === role)
-      .map(({ lastStartedMs }) => lastStartedMs / 1000)
-    if (samples.length === 0) return []
-    const ratio = (median(samples) / median(jangadaSeconds)).toFixed(1)
-    progress(
-      `Docker Swarm, a ${role} cut: ${median(samples).toFixed(2)} s, ${ratio} times as long as Jangada`,
-    )
-    return [
-      ...medianAndWorst(`Docker Swarm, ${role} cut → last of six elsewhere`, 's', samples, noGoal),
-      singleFigure(
-        `${role} cut: time, ratio to Swarm`,
-        'x',
-        median(jangadaSeconds) / median(samples),
-      ),
-    ]
-  })
+  const figures: Figure[] = []
+  for (const { name, option, measure, ratioGoal } of peers) {
+    const outcomes = cuts[option] === 0 ? [] : await measure(rack, cuts[option], progress)
+    for (const [role, ofRole] of Map.groupBy(outcomes, (each) => each.role)) {
+      const samples = ofRole.map(({ lastStartedMs }) => lastStartedMs / 1000)
+      const ratio = jangadaSeconds / median(samples)
+      figures.push(
+        ...medianAndWorst(`${name}, ${role} cut → last of six elsewhere`, 's', samples, noGoal),
+        singleFigure(`${role} cut: time, ratio to ${name}`, 'x', ratio, ratioGoal),
+      )
+    }
+  }
+  return figures
 }
 
 async function prepare(rack: Rack): Promise<ExpectedUnits> {

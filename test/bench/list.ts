@@ -92,6 +92,7 @@ const overload = defineBenchmark({
 const failover = defineBenchmark({
   sizes: {
     cuts: { full: 20, smoke: 1 },
+    nomadCuts: { full: 4, smoke: 1 },
     swarmCuts: { full: 0, smoke: 0 },
     dockerOnlyRounds: { full: 5, smoke: 1 },
   },
@@ -120,10 +121,18 @@ const footprint = defineBenchmark({
     settleSeconds: { full: 60, smoke: 0 },
     samples: { full: 5, smoke: 1 },
     zstdLevel: { full: 19, smoke: 1 },
+    hosts: { full: 14, smoke: 4 },
+    idleSeconds: { full: 120, smoke: 15 },
   },
-  async run(options, progress) {
+  choices: { only: ['size', 'idle'] },
+  paths: { baseline: 'BINARY' },
+  async run({ only, ...options }, progress) {
     const { benchFootprint } = await import('./footprint.ts')
-    return resultFromFigures(await benchFootprint(options, progress))
+    const { benchIdle } = await import('./idle.ts')
+    return resultFromFigures([
+      ...(only.includes('size') ? await benchFootprint(options, progress) : []),
+      ...(only.includes('idle') ? await benchIdle(options, progress) : []),
+    ])
   },
 })
 

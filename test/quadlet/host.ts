@@ -1,19 +1,15 @@
 /** A host of a rack on which Podman and Jangada run the same Quadlet files, with a probe as their image. */
-import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { runOrThrow } from '../../rack/processes/processes.ts'
 import type { Rack } from '../../rack/rack.ts'
 import { orUndefined, until } from '../../rack/until.ts'
 import { image } from './forms.ts'
+import { condaPrefix } from '../support/conda.ts'
 
 const version = '5.8.2'
 
 /** The directory of conda-forge's Podman. */
 export async function podmanPrograms(): Promise<string> {
-  const directory = path.join(import.meta.dirname, `../../.cache/podman-${version}`)
-  const install = ['create', '-y', '-p', directory, '-c', 'conda-forge', `podman=${version}`]
-  if (!existsSync(directory)) await runOrThrow(['micromamba', ...install], { timeoutMs: 900_000 })
-  return directory
+  return condaPrefix(`podman-${version}`, `podman=${version}`)
 }
 
 const setUp = `

@@ -1,9 +1,9 @@
 /** Real servers for backups: OpenSSH from Debian, and the S3 server of SeaweedFS from conda-forge. */
-import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { runOrThrow } from '../../rack/processes/processes.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
+import { condaPrefix } from './conda.ts'
 
 /**
  * Writes an SFTP server into `directory`, which is also the place for repositories. The client's key is `key`, and the
@@ -37,9 +37,7 @@ export async function prepareSftp(
 
 /** The directory with `weed` and a recent `restic`. Only long tests may use it. */
 export async function condaPrograms(): Promise<string> {
-  const directory = path.join(import.meta.dirname, '../../.cache/backup-programs')
-  const install = ['create', '-y', '-p', directory, '-c', 'conda-forge', 'restic', 'seaweedfs']
-  if (!existsSync(directory)) await runOrThrow(['micromamba', ...install], { timeoutMs: 900_000 })
+  const directory = await condaPrefix('backup-programs', 'restic', 'seaweedfs')
   return path.join(directory, 'bin')
 }
 

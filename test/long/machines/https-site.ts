@@ -1,14 +1,14 @@
 /** The real proxy, a real ACME server and a web application on a rack. n1 to n3 form the cluster, and n4 is the client. */
-import { existsSync, mkdirSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import path from 'node:path'
 import { busyboxImage } from '../../../rack/lifecycle/images.ts'
-import { runOrThrow } from '../../../rack/processes/processes.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import { until } from '../../../rack/until.ts'
 import { proxySettingsOf } from '../../../src/core/records/settings.ts'
 import { projectOn, waitOptions } from '../../scenarios/compose-fixture.ts'
 import { preparePebble } from '../../support/pebble.ts'
 import type { HttpsReport } from './https-client.ts'
+import { condaPrefix } from '../../support/conda.ts'
 
 export const clusterHosts = ['n1', 'n2', 'n3']
 export const client = 'n4'
@@ -20,9 +20,7 @@ const slowly = { timeoutMs: 900_000 }
 export async function importProxyImage(rack: Rack): Promise<void> {
   const { image } = proxySettingsOf(undefined)
   const version = image.split(':v')[1]
-  const directory = path.join(repository, `.cache/traefik-${version}`)
-  const install = ['create', '-y', '-p', directory, '-c', 'conda-forge', `traefik=${version}`]
-  if (!existsSync(directory)) await runOrThrow(['micromamba', ...install], slowly)
+  const directory = await condaPrefix(`traefik-${version}`, `traefik=${version}`)
   // conda-forge's build needs a loader.
   const script = `cd $(mktemp -d); mkdir bin; cp $(command -v busybox) bin; ln -s busybox bin/sh; ln -s busybox bin/wget
     tar -ch bin -C / $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) -C ${directory}/bin traefik | docker import -c 'ENTRYPOINT ["/traefik"]' - ${image}`
