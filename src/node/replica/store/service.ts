@@ -1,4 +1,5 @@
 /** The store calls that a member serves for other machines. */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { isMachineId } from '../../../base/ids.ts'
 import type { ApplyResult, Command, RangeRequest } from '../../../core/store/types.ts'
@@ -10,7 +11,7 @@ import {
   mayWrite,
   withKnownRecordFields,
 } from '../../../core/records/worker-access.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { PeerIdentity } from '../../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../../wire/calls.ts'
 import { withOutcomeUnknown, notLeaderError } from '../errors.ts'
@@ -60,6 +61,7 @@ export function storeMethods({
   isRestrictedWorker,
 }: StoreMethodsOptions): CallMethods {
   const workerWrites = new WorkerWrites(clock)
+  const watchesOf = memoize((local: MemberStore) => new ServedWatches(local, clock))
   const requireStore = (): MemberStore => {
     const local = store()
     if (local !== undefined) return local
@@ -104,7 +106,7 @@ export function storeMethods({
           const request = checkWatch(body)
           const local = requireStore()
           if (isRestrictedWorker(peer)) checkWorkerRead(local, peer.machineId, request, mayWatch)
-          return watchWhileLeaderKnown(local, clock, request, signal)
+          return watchesOf(local).watch(request, signal)
         },
       ],
     ]),
@@ -208,37 +210,47 @@ class WorkerWrites {
 }
 
 /**
- * Ends a watch when this member has lost contact with the leader. A partitioned or removed member stops getting
+ * Ends all watches when this member has lost contact with the leader. A partitioned or removed member stops getting
  * changes, without any error. A client that watches through such a member would wait for ever, so the watch fails
  * with an error that makes the client try another member.
  */
-async function* watchWhileLeaderKnown(
-  store: MemberStore,
-  clock: Clock,
-  request: WatchRequest,
-  signal: AbortSignal,
-): AsyncGenerator {
-  // A watch may begin at the revision after the newest one that the caller has seen.
-  await waitForRevision(clock, store, request.fromRevision - 1)
-  if (signal.aborted) return
-  // Avoid `AbortSignal.any`: Node retains a composite signal and its listeners until it aborts.
-  const ended = new AbortController()
-  const end = (): void => ended.abort()
-  signal.addEventListener('abort', end, { once: true })
-  let hasNoLeader = false
-  const checkLeader = (): void => {
-    hasNoLeader = store.member.staleForMs >= leaderSilentMs
-    if (hasNoLeader) end()
-    else timer = clock.after(leaderCheckMs, checkLeader)
+class ServedWatches {
+  readonly #store: MemberStore
+  readonly #clock: Clock
+  /** Each function ends one watch. They share a timer, because each worker has a dozen watches. */
+  readonly #ends = new Set<() => void>()
+  /** Invariant: it runs if and only if there is a watch. */
+  #timer: Timer | undefined
+
+  constructor(store: MemberStore, clock: Clock) {
+    this.#store = store
+    this.#clock = clock
   }
-  let timer = clock.after(leaderCheckMs, checkLeader)
-  try {
-    yield* store.watch(request, ended.signal)
-  } finally {
-    timer.cancel()
-    signal.removeEventListener('abort', end)
+
+  async *watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator {
+    // A watch may begin at the revision after the newest one that the caller has seen.
+    await waitForRevision(this.#clock, this.#store, request.fromRevision - 1)
+    if (signal.aborted) return
+    // Avoid `AbortSignal.any`: Node retains a composite signal and its listeners until it aborts.
+    const ended = new AbortController()
+    const end = (): void => ended.abort()
+    signal.addEventListener('abort', end, { once: true })
+    if (this.#ends.add(end).size === 1) this.#checkLater()
+    try {
+      yield* this.#store.watch(request, ended.signal)
+    } finally {
+      this.#ends.delete(end)
+      if (this.#ends.size === 0) this.#timer?.cancel()
+      signal.removeEventListener('abort', end)
+    }
+    if (ended.signal.aborted && !signal.aborted)
+      throw new JangadaError('JGD_UNREACHABLE', 'this member has no leader; ask another member')
   }
-  if (hasNoLeader) {
-    throw new JangadaError('JGD_UNREACHABLE', 'this member has no leader; ask another member')
+
+  #checkLater(): void {
+    this.#timer = this.#clock.after(leaderCheckMs, () => {
+      this.#checkLater()
+      if (this.#store.member.staleForMs >= leaderSilentMs) for (const end of this.#ends) end()
+    })
   }
 }
