@@ -12,7 +12,7 @@ import type { IdentityFiles } from '../node/enrol/identity-files.ts'
 import { writeCaCertificate, writeCertificate } from '../node/enrol/identity-files.ts'
 import type { RenewRequest } from '../node/enrol/messages.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
-import { type Clock, sleep } from '../ports/clock.ts'
+import { type Clock, sleep, untilTickMs } from '../ports/clock.ts'
 import type { CertificateFacts, Crypto, KeyPair } from '../ports/crypto.ts'
 import type { Disk } from '../ports/files/disk.ts'
 import type { Entropy } from '../ports/entropy.ts'
@@ -62,7 +62,7 @@ export async function keepCertificateValid(options: RenewalOptions): Promise<voi
   void follow({ ...options, range, copy: keeper })
   while (!signal.aborted) {
     await keeper.check()
-    await sleep(clock, checkEveryMs, signal)
+    await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
   }
 }
 

@@ -74,7 +74,7 @@ import { embeddedStaticFiles } from '../platform/static-files.ts'
 import { systemSyslog } from '../platform/syslog.ts'
 import { ownArchitecture, version } from '../platform/version.ts'
 import type { KeyPair } from '../ports/crypto.ts'
-import { sleep } from '../ports/clock.ts'
+import { sleep, untilTickMs } from '../ports/clock.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import type { Disk } from '../ports/files/disk.ts'
 import type { Log } from '../ports/log.ts'
@@ -315,7 +315,8 @@ export class RunningNode {
     void upgrade?.confirm()
     void Promise.all([blobs.run(), volumes.run()])
     void this.#runWhileAllowedToVote(service, assets, images)
-    this.#watchLoad(core, metricsRegistry, nodeMetrics)
+    nodeMetrics.start()
+    void this.#watchLoad(core, metricsRegistry)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#startCertificateRenewal(core, key, disk, streams, nodeCalls)
   }
@@ -491,36 +492,28 @@ export class RunningNode {
     return this.#core?.address ?? this.#initialAddress
   }
 
-  #watchLoad(core: ClusterCore, metricsRegistry: MetricsRegistry, nodeMetrics: NodeMetrics): void {
-    nodeMetrics.start()
-    void this.#watchLoopDelay(core, metricsRegistry)
-    void this.#tuneV8(core)
-  }
-
-  async #watchLoopDelay(core: ClusterCore, metricsRegistry: MetricsRegistry): Promise<void> {
-    const { signal } = this.#stopController
-    await sleep(this.#clock, startupMs, signal)
-    const loopDelay = watchLoopDelay()
-    while (!signal.aborted) {
-      await sleep(this.#clock, loopDelayWindowMs, signal)
-      const delayMs = loopDelay.endWindow()
-      metricsRegistry.metrics.gauge('jangada_event_loop_delay_seconds', delayMs / 1000)
-      core.setLoopDelay(delayMs)
-    }
-    loopDelay.stop()
-  }
-
-  /** Adapts V8's settings to the load, measured as the number of API requests plus applied log entries. */
-  async #tuneV8(core: ClusterCore): Promise<void> {
-    const { signal } = this.#stopController
+  /** Adapts Raft's timeouts to the delay of the event loop, and V8's settings to the requests and applied log entries. */
+  async #watchLoad(core: ClusterCore, { metrics }: MetricsRegistry): Promise<void> {
+    const [clock, { signal }] = [this.#clock, this.#stopController]
     const optimization = new EarlyOptimization()
     const memorySaver = new MemorySaver()
+    const loopDelay = watchLoopDelay()
+    const measureFromMs = clock.monotonicMs() + startupMs
     while (!signal.aborted) {
       const requests = this.#listeners.reduce((sum, each) => sum + each.requestCount(), 0)
       optimization.update(requests + (core.memberStore?.member.store.appliedIndex ?? 0))
-      await sleep(this.#clock, 1000, signal)
-      memorySaver.update({ isMember: core.memberStore !== undefined })
+      const pauseMs = untilTickMs(clock, loopDelayWindowMs)
+      const dueMs = clock.monotonicMs() + pauseMs
+      await sleep(clock, pauseMs, signal)
+      const isMember = core.memberStore !== undefined
+      memorySaver.update({ isMember })
+      if (dueMs < measureFromMs) continue
+      const delayMs = loopDelay.endWindow(clock.monotonicMs() - dueMs)
+      loopDelay.setSampling(isMember)
+      metrics.gauge('jangada_event_loop_delay_seconds', delayMs / 1000)
+      core.setLoopDelay(delayMs)
     }
+    loopDelay.setSampling(false)
   }
 
   #startCertificateRenewal(
@@ -886,7 +879,7 @@ export class RunningNode {
       const whileAllowed = AbortSignal.any([signal, allowed.signal])
       void this.#openBoot({ ...service, signal: whileAllowed }, assets, images)
       while (core.mayThisMachineBootOthers && !signal.aborted)
-        await sleep(this.#clock, roleCheckMs, signal)
+        await sleep(this.#clock, untilTickMs(this.#clock, roleCheckMs), signal)
       if (signal.aborted) return
       allowed.abort()
       this.#forgetBootService()
@@ -907,15 +900,15 @@ export class RunningNode {
     for (let checks = 0; !core.mayThisMachineBootOthers; checks += 1) {
       // Repeated, because a member keeps its permissions until it is demoted.
       if (core.isThisMachineRestrictedWorker) images.pause()
-      // The first check may rely on the certificate, which does not show a later admission.
-      if (checks === 1 && config.bootLinks.length > 0) {
+      // The first checks may rely on the certificate, which does not show a later admission.
+      if (checks === 2 && config.bootLinks.length > 0) {
         const error = workerMayNotBootOthers(machineId)
         this.#log.warn('network boot is not ready', {
           cause: describeError(error),
           next: error.hint,
         })
       }
-      await sleep(this.#clock, roleCheckMs, signal)
+      await sleep(this.#clock, untilTickMs(this.#clock, roleCheckMs), signal)
       if (signal.aborted) return false
     }
     return true

@@ -36,7 +36,7 @@ import type {
   PeerStreams,
   StreamAddress,
 } from '../ports/network/streams.ts'
-import type { HeartbeatTransport } from './agent/status/heartbeat.ts'
+import { type HeartbeatTransport, spreadTargets } from './agent/status/heartbeat.ts'
 import { Alerting } from './alerts/alerting.ts'
 import {
   askForCertificate,
@@ -84,6 +84,7 @@ import {
 import type { Leadership } from './replica/member/options.ts'
 import type { MemberStore } from './replica/store/member-store.ts'
 import { HeartbeatRelay } from './replica/heartbeat-relay.ts'
+import { HeartbeatEncoder } from './replica/repeated-heartbeats.ts'
 import type { Heartbeat, AgentHeartbeatResponse } from './replica/heartbeat-messages.ts'
 import { RemoteStore } from './replica/store/remote-store.ts'
 import { leaveWhenRemoved } from './replica/removal.ts'
@@ -210,6 +211,7 @@ export class ClusterCore {
   #machineAddresses: ReadonlySet<string> | undefined
   readonly #savePeersTask = new CoalescedTask(() => this.#savePeers())
   readonly #addressBook: AddressBook
+  readonly #heartbeats = new HeartbeatEncoder()
   readonly #ownAddress: OwnAddress
   /** When a leader last answered a heartbeat from this machine. */
   #leaderAnsweredMs: number
@@ -237,7 +239,11 @@ export class ClusterCore {
       connections,
       clock,
       entropy,
-      peers: () => this.#memberMachines(),
+      // Reads and watches share a connection with the heartbeats.
+      peers: () =>
+        spreadTargets(toHeartbeatTargets(this.#memberMachines()), options.machineId).map(
+          ({ machine }) => machine,
+        ),
     })
     this.store = new SwitchingStore(() => this.#replica.store, this.#remoteStore)
     this.relay = new HeartbeatRelay({
@@ -659,11 +665,8 @@ export class ClusterCore {
     // Of two copies, the leader keeps the one whose heartbeat comes first. That must be the one that passes the gate.
     const mayBeCopy = !this.#isRestart && this.#memberMachines().includes(this.#options.machineId)
     if (mayBeCopy && !this.#gate.hasOpened()) throw noQuorumError()
-    return (await calls.call(
-      'heartbeat.send',
-      heartbeat,
-      heartbeatTimeoutMs,
-    )) as AgentHeartbeatResponse
+    const call = (body: unknown) => calls.call('heartbeat.send', body, heartbeatTimeoutMs)
+    return (await this.#heartbeats.send(calls, heartbeat, call)) as AgentHeartbeatResponse
   }
 
   #createDiscovery(): Discovery {

@@ -41,6 +41,13 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
   })
 }
 
+/**
+ * The time until the next multiple of `periodMs`: from 1 to `periodMs` + 1. Loops that pause for this time wake the process
+ * together, and in an idle node the wake-up costs more than the work. Their periods should be multiples of 250 ms.
+ */
+export const untilTickMs = (clock: Pick<Clock, 'monotonicMs'>, periodMs: number): number =>
+  periodMs + 1 - ((clock.monotonicMs() + 1) % periodMs)
+
 /** Resolves when `isDone` returns true, after `msMax`, or when `signal` aborts. Never rejects. */
 export async function pollUntil(
   { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
-import { Sleeper } from '../../src/ports/clock.ts'
+import { Sleeper, untilTickMs } from '../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 
 const limitMs = 10_000
@@ -30,4 +30,15 @@ t.test('an abort ends the pause that is in progress, and all later ones', async 
   time.after(30, () => stop.abort())
   t.same(await sleep(100), { isWoken: true, atMs: 30 })
   t.same(await sleep(100), { isWoken: true, atMs: 30 })
+})
+
+t.test('loops that began at different times wake together, once in each period', async (t) => {
+  for (const [nowMs, dueMs] of [
+    [0, 250],
+    [17.5, 250],
+    [249.5, 500],
+    [250, 500],
+    [1251, 1500],
+  ] as const)
+    t.equal(nowMs + untilTickMs({ monotonicMs: () => nowMs }, 250), dueMs)
 })

@@ -12,7 +12,7 @@ import { afterProbe, type Claim } from '../../core/network/floating.ts'
 import { mac } from '../../core/records/fields.ts'
 import { floatingAddresses } from '../../core/records/keyspace.ts'
 import { floatingSubnetsMax } from '../../core/records/schemas/machine.ts'
-import { pollUntil, sleep, Sleeper } from '../../ports/clock.ts'
+import { pollUntil, sleep, Sleeper, untilTickMs } from '../../ports/clock.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
@@ -75,7 +75,7 @@ export class FloatingAddresses {
       this.#reportSubnets()
       this.#task.request()
       const isProbing = this.#claims.size > 0 && !this.#isConfirmed
-      await sleeper.sleep(isProbing ? probeEveryMs : announceEveryMs)
+      await sleeper.sleep(isProbing ? probeEveryMs : untilTickMs(clock, announceEveryMs))
     }
   }
 

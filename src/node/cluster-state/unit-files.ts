@@ -15,7 +15,7 @@ import { createdNetworks } from '../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { hasStartHooks } from '../../core/units/hooks.ts'
 import { parseUnit } from '../../core/units/unit.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -296,7 +296,7 @@ export async function parseUnitFilesAhead(options: ParseAheadOptions): Promise<v
     } catch (error) {
       log.debug('cannot parse unit files in advance', { cause: describeError(error) })
     }
-    await sleep(clock, retryMs, signal)
+    await sleep(clock, untilTickMs(clock, retryMs), signal)
   }
 }
 

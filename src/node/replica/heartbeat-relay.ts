@@ -24,7 +24,6 @@ import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { MemberStore } from './store/member-store.ts'
 import {
-  acceptHeartbeat,
   checkProbe,
   checkRelay,
   toBootIdentity,
@@ -36,6 +35,7 @@ import {
   type RelayedHeartbeat,
 } from './heartbeat-messages.ts'
 import { notLeaderError } from './errors.ts'
+import { HeartbeatDecoder } from './repeated-heartbeats.ts'
 
 const relayIntervalMs = 50
 /**
@@ -96,6 +96,7 @@ export class HeartbeatRelay {
   readonly table = new HeartbeatTable()
   readonly bootIdentities: BootIdentities
   readonly #options: HeartbeatRelayOptions
+  readonly #decoder = new HeartbeatDecoder()
   /** The next frame. */
   #waiting: PendingHeartbeat[] = []
   /** Invariant: the size of the reports in `#waiting`. */
@@ -159,7 +160,7 @@ export class HeartbeatRelay {
     peer: PeerIdentity | undefined,
   ): Promise<AgentHeartbeatResponse> {
     const { clock, log } = this.#options
-    const { heartbeat, reportBytes, droppedReports } = acceptHeartbeat(body)
+    const { heartbeat, reportBytes, droppedReports } = this.#decoder.accept(peer ?? this, body)
     const [receivedAtMs, from] = [clock.monotonicMs(), peer?.remoteAddress]
     if (droppedReports > 0 && this.#warnings.take(receivedAtMs))
       log.warn('dropped unit states that are invalid or too large', { machine, droppedReports })

@@ -9,7 +9,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'
-import { type Clock, Sleeper } from '../../ports/clock.ts'
+import { type Clock, Sleeper, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { MemberStore } from './store/member-store.ts'
 import type { StoreAccess } from './store-access.ts'
@@ -41,7 +41,7 @@ export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
   const { localStore, otherMembers, clock, log, signal, onRemoved } = options
   const sleeper = new Sleeper(clock, signal)
   while (!signal.aborted) {
-    await sleeper.sleep(checkEveryMs)
+    await sleeper.sleep(untilTickMs(clock, checkEveryMs))
     const store = localStore()
     if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) continue
     try {

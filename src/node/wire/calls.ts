@@ -7,7 +7,7 @@ import { Packr } from 'msgpackr/pack'
 import { assert } from '../../base/assert.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { InFlightMap } from '../../base/collections/in-flight-map.ts'
-import { type Clock, type Timer } from '../../ports/clock.ts'
+import { type Clock, type Timer, untilTickMs } from '../../ports/clock.ts'
 import type { PeerIdentity, Stream } from '../../ports/network/streams.ts'
 import { encodeFrame, FrameReader } from './frames.ts'
 import type { HandshakeResult } from './handshake.ts'
@@ -21,9 +21,10 @@ const bufferedItemBytesMax = 1_048_576
 /** While more than this many bytes wait to be sent to a peer, responses above `shortResponseBytes` fail. */
 const unreadBytesMax = 67_108_864
 const shortResponseBytes = 65_536
-const pingEveryMs = 300
-/** The ping is skipped if both sides have sent something within this time. */
-const quietMs = 150
+/** How often each side checks for silence. A member has accepted thousands of streams, and no failover waits for them. */
+const checkEveryMs = { opened: 250, accepted: 3000 }
+/** No ping is sent if both sides have sent something within this time. So the heartbeats of an agent replace its pings. */
+const quietMs = 300
 /**
  * `closeAfterResponses` closes the stream after this time. That is enough, because a committed write is answered within
  * a round trip.
@@ -33,8 +34,12 @@ const lastResponsesMs = 2000
 export interface CallStreamOptions {
   readonly methods: CallMethods
   readonly clock: Clock
-  /** The stream is closed when the peer has sent nothing for this long. Pings are sent every 300 ms. */
+  /** The stream is closed when the peer has sent nothing for this long. */
   readonly idleTimeoutMs: number
+  /** Only the side that has opened the stream sends pings. That is the default. */
+  readonly side?: 'opened' | 'accepted'
+  /** The stream is closed when it has had no request for this long. By default it stays open. */
+  readonly unusedMsMax?: number
   readonly onClose?: (cause: Error | undefined) => void
 }
 
@@ -87,11 +92,14 @@ interface IncomingStreamingCall {
  */
 const packr = new Packr({ useRecords: false, useToJSON: false, structuredClone: false })
 
+const pingFrame = encodeFrame(frameKind.ping, new Uint8Array(0))
+
 export class CallStream {
   readonly #stream: Stream
   readonly #methods: CallMethods
   readonly #clock: Clock
   readonly #idleTimeoutMs: number
+  readonly #side: 'opened' | 'accepted'
   readonly #onClose: CallStreamOptions['onClose']
   readonly #reader = new FrameReader()
   readonly #outgoing = new InFlightMap<number, OutgoingCall | OutgoingStreamingCall>()
@@ -101,22 +109,34 @@ export class CallStream {
   /** For how long this process has stalled since `#receivedAtMs`. */
   #stalledMs = 0
   #sentAtMs: number
-  #pingTimer: Timer | undefined
+  #checkTimer: Timer | undefined
   #closed = false
-  #closesWhenIdle = false
+  /** When this side last began a call, or saw a request in flight. */
+  #usedAtMs: number
+  #unusedMsMax: number
   /** Set by `closeAfterResponses`. From then on, nothing that the peer sends is read. */
   #lastResponsesTimer: Timer | undefined
 
   constructor(handshake: HandshakeResult, options: CallStreamOptions) {
-    const { methods, clock, idleTimeoutMs, onClose } = options
+    const {
+      methods,
+      clock,
+      idleTimeoutMs,
+      side = 'opened',
+      unusedMsMax = Infinity,
+      onClose,
+    } = options
+    this.#side = side
+    this.#unusedMsMax = unusedMsMax
     this.#idleTimeoutMs = idleTimeoutMs
     this.#methods = methods
     this.#clock = clock
     this.#onClose = onClose
     this.#receivedAtMs = clock.monotonicMs()
     this.#sentAtMs = this.#receivedAtMs
+    this.#usedAtMs = this.#receivedAtMs
     this.#stream = handshake.stream
-    this.#schedulePing()
+    this.#scheduleCheck()
     handshake.attach({
       onData: (bytes) => this.#receive(bytes),
       onDrain: () => {
@@ -136,7 +156,7 @@ export class CallStream {
 
   /** Whether the stream is open, and the peer has not missed a ping. */
   get isResponsive(): boolean {
-    return !this.#closed && this.#clock.monotonicMs() - this.#receivedAtMs < 2 * pingEveryMs
+    return !this.#closed && this.#clock.monotonicMs() - this.#receivedAtMs < 2 * quietMs
   }
 
   /**
@@ -160,6 +180,7 @@ export class CallStream {
       })
       this.#outgoing.set(id, { kind: 'call', resolve, reject, timer })
       this.#send(frameKind.request, [id, method, body, 0])
+      this.#usedAtMs = this.#sentAtMs
     })
   }
 
@@ -215,9 +236,9 @@ export class CallStream {
     this.#stream.close()
   }
 
-  /** Closes the stream at the first ping interval at which neither side has a request in flight. */
+  /** Closes the stream at the first check at which neither side has a request in flight. */
   closeWhenIdle(): void {
-    this.#closesWhenIdle = true
+    this.#unusedMsMax = 0
   }
 
   /**
@@ -234,8 +255,11 @@ export class CallStream {
   }
 
   #receive(bytes: Uint8Array): void {
+    const nowMs = this.#clock.monotonicMs()
+    // Any bytes count as a ping, because the peer's pings may be queued behind a long request.
+    if (this.#side === 'accepted' && nowMs - this.#sentAtMs >= quietMs) this.#write(pingFrame)
     if (this.#lastResponsesTimer !== undefined) return
-    this.#receivedAtMs = this.#clock.monotonicMs()
+    this.#receivedAtMs = nowMs
     this.#stalledMs = 0
     const frames = this.#reader.push(bytes)
     if (frames === undefined) {
@@ -253,11 +277,7 @@ export class CallStream {
 
   /** Returns false when the frame is invalid. */
   #handleFrame(kind: number, payload: Uint8Array): boolean {
-    if (kind === frameKind.pong) return true
-    if (kind === frameKind.ping) {
-      this.#write(encodeFrame(frameKind.pong, new Uint8Array(0)))
-      return true
-    }
+    if (kind === frameKind.ping) return true
     let value: unknown
     try {
       value = packr.unpack(payload)
@@ -429,32 +449,33 @@ export class CallStream {
     this.#stream.write(frame)
   }
 
-  #schedulePing(): void {
-    const dueMs = this.#clock.monotonicMs() + pingEveryMs
-    this.#pingTimer = this.#clock.after(pingEveryMs, () => {
+  #scheduleCheck(): void {
+    const delayMs = untilTickMs(this.#clock, checkEveryMs[this.#side])
+    const dueMs = this.#clock.monotonicMs() + delayMs
+    this.#checkTimer = this.#clock.after(delayMs, () => {
       if (this.#closed) return
       const isIdle = this.#outgoing.size === 0 && this.#incoming.size === 0
       const nowMs = this.#clock.monotonicMs()
       const silentMs = nowMs - this.#receivedAtMs
       // If this timer is late, the process has stalled and could not read what the peer sent meanwhile.
       this.#stalledMs += nowMs - dueMs
-      if (silentMs - this.#stalledMs > this.#idleTimeoutMs || (isIdle && this.#closesWhenIdle)) {
+      if (!isIdle) this.#usedAtMs = nowMs
+      const isUnused = isIdle && nowMs - this.#usedAtMs >= this.#unusedMsMax
+      if (silentMs - this.#stalledMs > this.#idleTimeoutMs || isUnused) {
         this.#stream.close()
         return
       }
-      // While the peer sends a long response, its pings are queued behind that response, so this side sends no pongs.
-      // It must send its own pings instead, or the peer would close the stream as silent.
-      if (Math.max(silentMs, nowMs - this.#sentAtMs) >= quietMs) {
-        this.#write(encodeFrame(frameKind.ping, new Uint8Array(0)))
-      }
-      this.#schedulePing()
+      // This side also sends pings while it receives a long response, or the peer would close the stream as silent.
+      const isQuiet = Math.max(silentMs, nowMs - this.#sentAtMs) >= quietMs
+      if (isQuiet && this.#side === 'opened') this.#write(pingFrame)
+      this.#scheduleCheck()
     })
   }
 
   #streamClosed(cause: Error | undefined): void {
     if (this.#closed) return
     this.#closed = true
-    this.#pingTimer?.cancel()
+    this.#checkTimer?.cancel()
     this.#lastResponsesTimer?.cancel()
     for (const call of this.#outgoing.values()) {
       const error = new JangadaError('JGD_OUTCOME_UNKNOWN', 'the connection broke', { cause })

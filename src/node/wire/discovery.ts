@@ -7,7 +7,7 @@
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { BroadcastSocket, Broadcasts } from '../../ports/network/broadcasts.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 
@@ -77,7 +77,7 @@ export class Discovery {
     while (!signal.aborted) {
       if (msWithoutContact() < contactTimeoutMs) {
         pauseMs = searchIntervalMsMin
-        await sleep(clock, checkEveryMs, signal)
+        await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
         continue
       }
       if (pauseMs === searchIntervalMsMin)

@@ -2,7 +2,6 @@
 export const frameKind = {
   hello: 1,
   ping: 2,
-  pong: 3,
   /** One consensus message. */
   raft: 10,
   snapshotBegin: 11,

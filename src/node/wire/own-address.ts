@@ -4,7 +4,7 @@
  */
 import type { LocalAddress } from '../../base/network/local-address.ts'
 import { announcedAddress } from '../../core/addresses/announced.ts'
-import { type Clock, Sleeper } from '../../ports/clock.ts'
+import { type Clock, Sleeper, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerStreams } from '../../ports/network/streams.ts'
 
@@ -48,7 +48,7 @@ export class OwnAddress {
     const sleeper = new Sleeper(this.#options.clock, signal)
     while (!signal.aborted) {
       this.update()
-      await sleeper.sleep(updateEveryMs)
+      await sleeper.sleep(untilTickMs(this.#options.clock, updateEveryMs))
     }
   }
 

@@ -26,7 +26,7 @@ import { type Hello, wireFormat } from './hello.ts'
 /** A call stream is closed when its peer has been silent for this long. The limit depends on the kind of stream. */
 const idleTimeoutsMs = {
   /**
-   * For streams that this node opened: three or four unanswered pings. The limit is short because of workers. A worker
+   * For streams that this node opened: three unanswered pings. The limit is short because of workers. A worker
    * watches its placements through a member on another machine. If that machine dies, its units are placed elsewhere
    * after a second, perhaps on this worker. By then the worker must have failed over to another member, or it learns of
    * those placements too late.
@@ -39,6 +39,8 @@ const idleTimeoutsMs = {
   accepted: 15_000,
   transfer: 15_000,
 }
+/** A cached call stream without requests is closed after this time, because its pings cost more than a new handshake. */
+const unusedMsMax = 45_000
 /**
  * How long `probeKernel` waits for a response. Machines of one cluster are a few milliseconds apart, and a
  * kernel answers immediately.
@@ -232,7 +234,13 @@ export class PeerConnections {
       if (this.#callStreams.get(machine) === opening) this.#callStreams.delete(machine)
     }
     const { methods, clock } = this.#options
-    const options = { methods, clock, idleTimeoutMs: idleTimeoutsMs.opened, onClose: forget }
+    const options = {
+      methods,
+      clock,
+      idleTimeoutMs: idleTimeoutsMs.opened,
+      unusedMsMax,
+      onClose: forget,
+    }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs
     const opening = connecting.then(
       (handshake) => new CallStream(handshake, options),
@@ -412,6 +420,7 @@ export class PeerConnections {
       methods,
       clock,
       idleTimeoutMs: idleTimeoutsMs.accepted,
+      side: 'accepted',
       onClose: () => {
         this.#accepted.delete(calls)
         if (stream.endedByPeer) onPeerEnded?.(stream.peer)

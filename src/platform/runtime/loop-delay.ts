@@ -5,10 +5,11 @@ import { DelayWindows, longestMax } from '../../base/delay-windows.ts'
 export interface LoopDelay {
   /**
    * Ends a window and returns the 99.9th percentile over the last `windowsMax` windows, in milliseconds. Call
-   * it at regular intervals.
+   * it from a regular timer. `lateMs`, the delay of that timer, is the only sample of a window without sampling.
    */
-  readonly endWindow: () => number
-  readonly stop: () => void
+  readonly endWindow: (lateMs: number) => number
+  /** Sampling is off at first. Only Raft needs it, and it wakes the process fifty times a second. */
+  readonly setSampling: (isOn: boolean) => void
 }
 
 /**
@@ -24,10 +25,9 @@ const windowsMax = 60
 
 export function watchLoopDelay(): LoopDelay {
   const histogram = monitorEventLoopDelay({ resolution: resolutionMs })
-  histogram.enable()
   const windows = new DelayWindows(windowsMax)
   return {
-    endWindow: () => {
+    endWindow: (lateMs) => {
       const { count } = histogram
       const longest = Array.from({ length: Math.min(longestMax, count) }, (_, at) => {
         // The histogram records the whole interval between two samples. The delay is the part above the
@@ -36,9 +36,9 @@ export function watchLoopDelay(): LoopDelay {
         return Math.max(0, intervalMs - resolutionMs)
       })
       histogram.reset()
-      windows.add({ count, longest })
+      windows.add(count > 0 ? { count, longest } : { count: 1, longest: [lateMs] })
       return windows.p999()
     },
-    stop: () => histogram.disable(),
+    setSampling: (isOn) => (isOn ? histogram.enable() : histogram.disable()),
   }
 }

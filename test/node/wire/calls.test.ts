@@ -286,31 +286,55 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   t.ok(transfer.closed, 'the transfer does end when its source loses power')
 })
 
-t.test('a machine keeps sending keepalives while it receives a long response', async (t) => {
-  const random = new SeededRandom(12)
-  const time = new SimulatedTime(random.fork())
-  const clock = new SimulatedClock(time, random.fork())
-  let writes = 0
-  let handlers: StreamHandlers | undefined
-  const stream = {
-    peer: { keyHash: '', machineId: 'a', clusterId: 'c' },
-    handlers: {},
-    write: () => void (writes += 1),
-    bufferedBytes: 0,
-    endedByPeer: false,
-    close: () => undefined,
+t.test('a connection stays open while it is used, and is closed when it is not', async (t) => {
+  const { time, calls, client } = await connectedPeers({
+    calls: new Map([['echo', async (body: unknown) => body]]),
+    streamingCalls: new Map(),
+  })
+  for (let round = 0; round < 4; round += 1) {
+    await time.runFor(30_000)
+    t.equal(await time.runUntilSettled(calls.call('echo', round, 1000), 1000), round)
   }
-  const attach = (given: StreamHandlers): void => void (handlers = given)
-  const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
-    typeof CallStream
-  >[0]
-  const calls = new CallStream(handshake, { methods: noMethods, clock, idleTimeoutMs: 1200 })
-  // Part of a frame arrives every 50 ms. The peer's pings are queued behind this frame, so they trigger no pongs.
-  const frame = encodeFrame(0, new Uint8Array(100_000))
-  for (let part = 0; part < 40; part += 1) {
-    handlers?.onData(frame.subarray(part * 100, part * 100 + 100))
-    await time.runFor(50)
-  }
-  t.notOk(calls.closed)
-  t.ok(writes >= 5, `${writes} writes in two seconds`)
+  await time.runFor(60_000)
+  t.ok(calls.closed)
+  t.notOk(client.hasCallStreamTo('a'.repeat(32)))
 })
+
+for (const side of ['opened', 'accepted'] as const)
+  t.test(
+    `the side that has ${side} a stream sends pings while it receives a long frame`,
+    async (t) => {
+      const random = new SeededRandom(12)
+      const time = new SimulatedTime(random.fork())
+      const clock = new SimulatedClock(time, random.fork())
+      const writtenMs = [clock.monotonicMs()]
+      let handlers: StreamHandlers | undefined
+      const stream = {
+        peer: { keyHash: '', machineId: 'a', clusterId: 'c' },
+        handlers: {},
+        write: () => void writtenMs.push(clock.monotonicMs()),
+        bufferedBytes: 0,
+        endedByPeer: false,
+        close: () => undefined,
+      }
+      const attach = (given: StreamHandlers): void => void (handlers = given)
+      const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
+        typeof CallStream
+      >[0]
+      const calls = new CallStream(handshake, {
+        methods: noMethods,
+        clock,
+        idleTimeoutMs: 1200,
+        side,
+      })
+      // Part of a frame arrives every 50 ms. The peer's pings are queued behind this frame.
+      const frame = encodeFrame(0, new Uint8Array(100_000))
+      for (let part = 0; part < 40; part += 1) {
+        handlers?.onData(frame.subarray(part * 100, part * 100 + 100))
+        await time.runFor(50)
+      }
+      t.notOk(calls.closed)
+      const gapsMs = writtenMs.map((ms, at) => (writtenMs[at + 1] ?? clock.monotonicMs()) - ms)
+      t.ok(Math.max(...gapsMs) < 600, 'it is never silent for half of the timeout')
+    },
+  )

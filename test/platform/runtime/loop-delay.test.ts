@@ -19,12 +19,20 @@ async function blockLoop(): Promise<void> {
 
 t.test('an event loop that is blocked repeatedly reports the delay', async (t) => {
   const delay = watchLoopDelay()
+  delay.setSampling(true)
   await pause(50)
   let reportedMs = 0
   for (let window = 0; window < windowsMax && reportedMs < blockMs * 0.9; window += 1) {
     await blockLoop()
-    reportedMs = delay.endWindow()
+    reportedMs = delay.endWindow(0)
   }
-  delay.stop()
+  delay.setSampling(false)
   t.ok(reportedMs >= blockMs * 0.9, `${reportedMs} ms`)
+})
+
+t.test('without sampling, only the timer that ends the windows counts', async (t) => {
+  const delay = watchLoopDelay()
+  await blockLoop()
+  const reported = Array.from({ length: 6 }, () => delay.endWindow(70))
+  t.same(reported, [0, 0, 0, 0, 0, 70])
 })

@@ -8,7 +8,7 @@ import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { deadlines } from '../../../core/liveness/deadlines.ts'
 import type { ReportedCondition } from '../../../core/records/schemas/machine.ts'
-import { sleep, Sleeper, type Clock } from '../../../ports/clock.ts'
+import { sleep, Sleeper, type Clock, untilTickMs } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import type { Heartbeat, AgentHeartbeatResponse } from '../../replica/heartbeat-messages.ts'
@@ -81,14 +81,23 @@ export function chooseTargets(
   ownMachine: MachineId,
   isAvoided: (machine: MachineId) => boolean,
 ): readonly HeartbeatTarget[] {
-  const others = sortByMachine(targets).filter(({ machine }) => machine !== ownMachine)
-  const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
-  const rotated = [...others.slice(start), ...others.slice(0, start)]
+  const rotated = spreadTargets(targets, ownMachine).filter(({ machine }) => machine !== ownMachine)
   const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
   const avoided = rotated.filter(({ machine }) => isAvoided(machine))
   // The records may contain two members on this machine: the previous one and its successor. Use only one of them.
   const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
   return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
+}
+
+/** All targets, in an order that differs between machines. The one on this machine is last. */
+export function spreadTargets(
+  targets: readonly HeartbeatTarget[],
+  ownMachine: string,
+): readonly HeartbeatTarget[] {
+  const others = sortByMachine(targets).filter(({ machine }) => machine !== ownMachine)
+  const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
+  const self = targets.filter(({ machine }) => machine === ownMachine)
+  return [...others.slice(start), ...others.slice(0, start), ...self]
 }
 
 const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
@@ -129,7 +138,7 @@ export class HeartbeatLoop {
       const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
       const { agentHeartbeatMs } = deadlines(machineCount())
-      const isWoken = await this.#sleeper.sleep(agentHeartbeatMs)
+      const isWoken = await this.#sleeper.sleep(untilTickMs(clock, agentHeartbeatMs))
       if (!isWoken) continue
       await sleep(clock, Math.max(0, sentMs + combineChangesMs - clock.monotonicMs()), signal)
     }

@@ -48,11 +48,13 @@ export interface RemoteStoreOptions {
   readonly peers: () => readonly string[]
 }
 
+type Access = 'read' | 'write'
+
 export class RemoteStore extends StoreWrites {
   readonly #options: RemoteStoreOptions
   #newestRevision: Revision = revision(0)
-  /** The member that responded most recently. */
-  #preferred: string | undefined
+  /** The members that responded most recently. Only the leader accepts writes, and reads must not follow them there. */
+  readonly #preferred = new Map<Access, string>()
   /** True if no member could be reached at the last attempt. The next call then gives up sooner. */
   #isCutOff = false
   /** Members that failed recently. Each is tried last until the time stored here. At most one entry per member. */
@@ -149,23 +151,24 @@ export class RemoteStore extends StoreWrites {
   async #callMembers(method: string, body: unknown): Promise<unknown> {
     const { clock } = this.#options
     const deadlineMs = clock.monotonicMs() + (this.#isCutOff ? retryForMsWhenCutOff : retryForMs)
+    const access = method === 'store.propose' ? 'write' : 'read'
     let lastError: unknown
     let isConnected = false
     for (;;) {
       isConnected = false
-      for (const machine of this.#membersInOrder()) {
+      for (const machine of this.#membersInOrder(access)) {
         try {
           const calls = await this.#options.connections().callStreamTo(machine)
           isConnected = true
           const response = await calls.call(method, body, callTimeoutMs)
-          this.#preferred = machine
+          this.#preferred.set(access, machine)
           this.#isCutOff = false
           return response
         } catch (error) {
           lastError = error
           const isOutcomeUnknown = isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')
-          if (isTransient(error)) this.#avoid(machine)
-          if (!isTransient(error) || (isOutcomeUnknown && method === 'store.propose')) throw error
+          if (isTransient(error) && !isJangadaError(error, 'JGD_NOT_LEADER')) this.#avoid(machine)
+          if (!isTransient(error) || (isOutcomeUnknown && access === 'write')) throw error
         }
       }
       if (this.#options.connections().isClosed) {
@@ -205,10 +208,10 @@ export class RemoteStore extends StoreWrites {
   async #tryMembers(): Promise<
     { readonly calls: CallStream; readonly machine: string } | undefined
   > {
-    for (const machine of this.#membersInOrder()) {
+    for (const machine of this.#membersInOrder('read')) {
       try {
         const calls = await this.#options.connections().callStreamTo(machine)
-        this.#preferred = machine
+        this.#preferred.set('read', machine)
         return { calls, machine }
       } catch (error) {
         if (!isTransient(error)) throw error
@@ -219,7 +222,8 @@ export class RemoteStore extends StoreWrites {
   }
 
   #avoid(machine: string): void {
-    if (this.#preferred === machine) this.#preferred = undefined
+    for (const [access, each] of this.#preferred)
+      if (each === machine) this.#preferred.delete(access)
     const nowMs = this.#options.clock.monotonicMs()
     for (const [other, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(other)
     this.#avoided.set(machine, nowMs + avoidMs)
@@ -229,10 +233,10 @@ export class RemoteStore extends StoreWrites {
    * The members in the order in which to ask them. The member that answered most recently comes first, and
    * members that failed recently come last.
    */
-  #membersInOrder(): readonly string[] {
+  #membersInOrder(access: Access): readonly string[] {
     const nowMs = this.#options.clock.monotonicMs()
     const rank = (machine: string): number => {
-      if (machine === this.#preferred) return 0
+      if (machine === this.#preferred.get(access)) return 0
       return (this.#avoided.get(machine) ?? 0) > nowMs ? 2 : 1
     }
     return this.#options.peers().toSorted((a, b) => rank(a) - rank(b))
