@@ -225,11 +225,9 @@ export function pinnableImageIn(service: string, file: string): string | undefin
   return parsed.ok ? pinnableImageOf(parsed.spec) : undefined
 }
 
-/** Whether the rollout controller adds `imageArchitectures` to the unit, once the cluster has several architectures. */
+/** Whether the leader adds `imageArchitectures` to the unit, once the cluster has several architectures. */
 export const needsImageCheck = (unit: UnitRecord): boolean =>
-  unit.revision !== undefined &&
-  unit.imageArchitectures === undefined &&
-  unitFileOf(unit).imagesToCheck !== undefined
+  unit.imageArchitectures === undefined && unitFileOf(unit).imagesToCheck !== undefined
 
 export function forgetUnitFile(name: string): void {
   parsedFiles.delete(name)

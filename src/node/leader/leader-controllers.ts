@@ -205,7 +205,8 @@ export class LeaderControllers {
     moveFloatingAddresses(context, leaderTerm)
     const model = new ClusterModel()
     new OverlayController(context, leaderTerm, model).start()
-    new RolloutController({ ...context, resolveImage }, leaderTerm, model).start()
+    const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
+    rollout.start()
     new ProxyController(context, leaderTerm, model).start()
     void model.follow({ ...context, signal: leaderTerm.signal })
     autoscaling.lead(context, leaderTerm)
@@ -215,7 +216,7 @@ export class LeaderControllers {
       leaderTerm,
     )
     new AlertController(context, leaderTerm, { ...sources, certificates }).start()
-    jobs.lead(context, leaderTerm, clocks)
+    jobs.lead({ ...context, imageChecks: rollout.imageChecks }, leaderTerm, clocks)
     void new ScheduleController(context, leaderTerm, clocks)
     runBackups(context, leaderTerm, clocks, this.#options)
     new Housekeeping(context, leaderTerm).start()

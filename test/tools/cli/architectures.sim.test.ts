@@ -6,6 +6,13 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
+import {
+  range,
+  resultsOf,
+  startJob,
+  uploadTable,
+  waitForJob,
+} from '../../sim/helpers/job-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { testEnvironment } from './fixture.ts'
 import { simulatedEnvironment } from './simulated-environment.ts'
@@ -91,4 +98,39 @@ t.test('the first arm64 machine gets only the global services that it can run', 
   t.same(counts(), [2, 2, 1])
   t.same(ids(), before, 'no container was replaced')
   t.match(await jangada('machines --json'), 'arm64')
+})
+
+const jobOf = (image: string) =>
+  `[Service]\nExecStart=/usr/bin/docker run ${image} sh -c "sleep 20"\n`
+
+t.test('each row of a job runs where its image can', async (t) => {
+  const { cluster, third, jangada } = await start(t, 'arm64')
+  const images = ['arm64:1', 'arm64:1', 'arm64:1', 'amd64:1', 'amd64:1', 'amd64:1']
+  const table = await uploadTable(cluster, [['IMAGE'], ...images.map((each) => [each])])
+  await startJob(cluster, 'rows', { file: jobOf('${IMAGE}'), table, parallel: 3 })
+  await waitForJob(cluster, 'rows', ({ running }) => running === 3)
+  t.match(await jangada('why rows@1'), /needs arm64.*is amd64/)
+  await waitForJob(cluster, 'rows')
+  const results = await resultsOf(cluster, 'rows')
+  t.same(
+    results.map(({ machine }) => (machine === third.id ? 'arm64:1' : 'amd64:1')),
+    images,
+  )
+})
+
+t.test('a running job stays off the first arm64 machine, also under a new leader', async (t) => {
+  const { cluster, third, engines } = await start(t, 'amd64')
+  third.losePower()
+  await cluster.runFor(10_000)
+  await startJob(cluster, 'rows', { file: jobOf('amd64:1'), table: range(24), parallel: 4 })
+  await waitForJob(cluster, 'rows', ({ running }) => running === 4)
+  third.architecture = 'arm64'
+  third.restorePower()
+  await cluster.runFor(10_000)
+  cluster.leader!.machine.losePower()
+  await waitForJob(cluster, 'rows', ({ done }) => done > 4)
+  third.engine.imageStore.add('amd64:1')
+  for (const { imageStore } of engines) imageStore.isRegistryDown = true
+  t.match(await waitForJob(cluster, 'rows'), { done: 24, interruptions: 2 })
+  t.equal(third.engine.starts, 0)
 })

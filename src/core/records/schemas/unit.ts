@@ -88,7 +88,7 @@ export const unitSchema = Type.Object({
   behind: Type.Optional(
     Type.Array(Type.Object({ ...pointerSchema.properties, machines: Type.Array(hexId) })),
   ),
-  /** The architectures that the images of `revision` support. The leader adds them in a cluster that has several. */
+  /** The architectures that the images of `revision` or `file` support. The leader adds them in a cluster that has several. */
   imageArchitectures: Type.Optional(Type.Array(Type.Enum(architectures))),
   /** Why the unit must not start yet, such as `waits until db@1.service is healthy`. */
   hold: Type.Optional(text),

@@ -6,6 +6,7 @@ import type { Blobs } from '../../blobs/blobs.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import type { MemberClocks } from '../member-clocks.ts'
+import type { ImageChecks } from '../rollout/image-checks.ts'
 
 export type JobBlobs = Pick<Blobs, 'receive' | 'replicate' | 'copyToOneOf' | 'read'>
 
@@ -14,6 +15,7 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly leaderTerm: LeaderTerm
   /** Deadlines and retention times use this time, because the leader's own clock may be wrong. */
   readonly memberClocks: Pick<MemberClocks, 'wallMs'>
+  readonly imageChecks: Pick<ImageChecks, 'areNeeded' | 'commonArchitectures'>
   readonly blobs: JobBlobs
   readonly crypto: Pick<Crypto, 'hmacSha256' | 'aes256Ctr'>
   /** The machine of the leader. */

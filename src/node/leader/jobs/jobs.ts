@@ -60,7 +60,11 @@ export class Jobs implements JobReports {
   }
 
   /** Runs the controller until the leader's term ends. */
-  lead(context: ControllerContext, leaderTerm: LeaderTerm, memberClocks: MemberClocks): void {
+  lead(
+    context: ControllerContext & Pick<JobsContext, 'imageChecks'>,
+    leaderTerm: LeaderTerm,
+    memberClocks: MemberClocks,
+  ): void {
     const { blobs, crypto, machineId, machine, machines, memberMachines } = this.#options
     const controller = new JobController({
       ...{ ...context, leaderTerm, memberClocks, blobs, crypto, machineId, machine, machines },

@@ -44,6 +44,10 @@ export class ImageChecks {
     this.#requestStep = requestStep
   }
 
+  get areNeeded(): boolean {
+    return this.#mix.isMixed
+  }
+
   machineChanged(id: string): void {
     const { machines, revisions } = this.#model
     if (!this.#mix.update(id, machines.get(id)?.value)) return
@@ -58,7 +62,7 @@ export class ImageChecks {
     { name: service, units }: ServiceSituation,
     stepWrites: readonly UnitWrite[],
   ): readonly UnitWrite[] | undefined {
-    if (!this.#mix.isMixed) return stepWrites
+    if (!this.areNeeded) return stepWrites
     const writes = new Map(stepWrites.map((each) => [each.name, each]))
     const stored = new Map(units.map(({ name, record }) => [name, record]))
     const answered = new Map(
@@ -75,7 +79,7 @@ export class ImageChecks {
       const unit = write.record && file !== undefined ? { ...write.record, file } : undefined
       if (unit === undefined || !needsImageCheck(unit)) continue
       const images = imagesOf(unit).map((each) => (each === image?.name ? digestName(image) : each))
-      const imageArchitectures = answered.get(keyOf(unit)) ?? this.#commonArchitectures(images)
+      const imageArchitectures = answered.get(keyOf(unit)) ?? this.commonArchitectures(images)
       if (imageArchitectures) {
         writes.set(name, { ...write, record: { ...unit, imageArchitectures } })
         continue
@@ -86,8 +90,8 @@ export class ImageChecks {
     return [...writes.values()]
   }
 
-  /** Undefined until all answers are there. */
-  #commonArchitectures(images: readonly string[]): Architecture[] | undefined {
+  /** Asks for the missing answers, and returns undefined until all are there. */
+  commonArchitectures(images: readonly string[]): Architecture[] | undefined {
     const missing = images.filter((image) => !this.#answers.has(image))
     for (const image of missing) void this.#ask(image)
     if (missing.length > 0) return undefined

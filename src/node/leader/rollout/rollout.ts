@@ -29,11 +29,11 @@ import type { Service } from '../../../core/records/schemas/service.ts'
 const retryMs = 1000
 
 export class RolloutController {
+  readonly imageChecks: ImageChecks
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
   readonly #runner: Runner
-  readonly #imageChecks: ImageChecks
   /** The services that need a step. */
   #dirty = new Set<string>()
   /** Pairs each service with the services that its last step has looked at. */
@@ -48,7 +48,7 @@ export class RolloutController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
-    this.#imageChecks = new ImageChecks(context, model, (service) => this.#request(service))
+    this.imageChecks = new ImageChecks(context, model, (service) => this.#request(service))
     this.#runner = new Runner(context, leaderTerm, {
       pass: () => this.#run(),
       retry: {
@@ -76,7 +76,7 @@ export class RolloutController {
     if (view === model.settings || view === model.hosts) return []
     if (view === model.revisions) return [first]
     if (view === model.machines) {
-      this.#imageChecks.machineChanged(first)
+      this.imageChecks.machineChanged(first)
       return differs('status') ? Array.from(model.unitsOn(first), serviceOf) : []
     }
     // A ready service gets its step when the lock has removed a placement.
@@ -151,7 +151,7 @@ export class RolloutController {
       this.#remember(name, step)
       await this.#handleFailure(service, step.failure)
       if (step.status === undefined && !(await this.#deleteSecrets(service))) return []
-      const writes = this.#imageChecks.addTo(service, step.writes)
+      const writes = this.imageChecks.addTo(service, step.writes)
       return writes ? writesOf(this.#context, this.#model, service, { ...step, writes }) : []
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) throw error

@@ -158,6 +158,7 @@ export class JobHarness {
       ...{ ...this.context, log: logTo(() => undefined), metrics: noMetrics, machineId: 'leader' },
       leaderTerm: { term: this.store.leadership.term, electedMs, signal: abort.signal },
       memberClocks: this.clock,
+      imageChecks: { areNeeded: false, commonArchitectures: () => undefined },
       machine: (id) => {
         const status = this.#lost.has(id) ? 'lost' : 'ready'
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord

@@ -323,6 +323,7 @@ export class JobRound {
     if (this.#writer.problem !== undefined) this.#ends.recordSoon()
     this.#units.markEnded(step)
     await this.#units.updateExcludedMachines(step)
+    await this.#units.checkImages(step)
     if (step.isFull) step.repeatAt(0)
     await this.#status.commit(step, this.#currentStatus(step), wallMs)
     this.#ends.committed()

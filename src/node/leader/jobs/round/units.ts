@@ -7,6 +7,7 @@ import { readJobInstance } from '../../../../core/units/sections/job-instance.ts
 import { parseOptions } from '../../../../core/units/syntax/options.ts'
 import { listAll } from '../../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../../cluster-state/record-access.ts'
+import { needsImageCheck, unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { JobsContext } from '../context.ts'
 import {
   findUnitProblem,
@@ -23,6 +24,8 @@ import type { Step } from './step.ts'
  * How often the instances in memory are compared with the store, because somebody may have deleted an instance's unit.
  */
 const verifyEveryMs = 10_000
+/** The pause between steps while instances wait for the answer of a registry. */
+const imageCheckRetryMs = 100
 
 interface RoundUnitsOptions {
   readonly job: JobRecord
@@ -44,6 +47,11 @@ export class RoundUnits {
   readonly #excluded: ExcludedMachines
   /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
+  /** The units whose records may still need `imageArchitectures`. Each is in `#instances`. */
+  readonly #unchecked = new Set<string>()
+  /** Rows usually have the same images, so a long job asks the registry only once. */
+  #lastCheck:
+    { readonly key: string; readonly answer: UnitRecord['imageArchitectures'] } | undefined
   /** On the monotonic clock. */
   #verifiedMs: number
 
@@ -60,8 +68,9 @@ export class RoundUnits {
   /** Takes over a unit that is in the store already. */
   adopt(unit: string, record: StoredUnit | undefined): void {
     const instance = readJobInstance(parseOptions(record?.file ?? '').options, () => undefined)
-    if (record === undefined || instance?.id !== this.#id) this.#foreignUnits.add(unit)
-    else this.#add(instance, record)
+    if (record === undefined || instance?.id !== this.#id) return void this.#foreignUnits.add(unit)
+    this.#add(instance, record)
+    if (record.imageArchitectures === undefined) this.#unchecked.add(unit)
   }
 
   async verify(step: Step): Promise<void> {
@@ -91,7 +100,7 @@ export class RoundUnits {
       : findUnitProblem(this.#job, record)
     if (problem === undefined) {
       step.compare.push(unchanged(keyspace.units.key(name), undefined))
-      step.add(keyspace.units.put(record, name))
+      this.#put(record, step)
       this.#add(instance, record)
     }
     return { instance, record, problem }
@@ -105,7 +114,7 @@ export class RoundUnits {
     const record = unitOf(this.#job, instance.unit, next, { ...state, failedOn })
     this.#instances.delete(instance)
     this.#ends.delete(instance)
-    step.add(keyspace.units.put(record, record.name))
+    this.#put(record, step)
     return this.#add(next, record)
   }
 
@@ -126,21 +135,20 @@ export class RoundUnits {
   delete(instance: Instance, step: Step): void {
     this.#instances.delete(instance)
     this.#ends.delete(instance)
+    this.#unchecked.delete(instance.unit)
     step.add({ kind: 'delete', key: keyspace.units.key(instance.unit) })
   }
 
   /** Writes the instance's unit again, as launched and not ended. */
   launch(instance: Instance, step: Step): void {
-    step.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
+    this.#put(this.#launchedUnit(instance), step)
   }
 
   /** Takes the instance off its machine. */
   pause(instance: Instance, step: Step): void {
     instance.placement = undefined
     this.#instances.setPhase(instance, 'paused', this.#context.clock.monotonicMs())
-    step.add(
-      keyspace.units.put({ ...this.#launchedUnit(instance), desired: 'inactive' }, instance.unit),
-    )
+    this.#put({ ...this.#launchedUnit(instance), desired: 'inactive' }, step)
   }
 
   /** Sets `ended` on the units of ended instances when needed, which pins each to the machine that has its result. */
@@ -150,7 +158,7 @@ export class RoundUnits {
     for (const [instance, machine] of this.#ends.takeUnrecorded()) {
       const message = 'it has ended, and its result is not stored yet'
       const ended = { active: 'inactive', message, atMs, machine } as const
-      step.add(keyspace.units.put({ ...this.#launchedUnit(instance), ended }, instance.unit))
+      this.#put({ ...this.#launchedUnit(instance), ended }, step)
       if (step.isFull) return
     }
   }
@@ -169,6 +177,40 @@ export class RoundUnits {
       step.add(keyspace.units.put({ ...record, ...listed }, instance.unit))
     }
     step.repeatAt(this.#excluded.nextScanMs)
+  }
+
+  /** Completes the units that were written before the registry answered, or before the cluster had two architectures. */
+  async checkImages(step: Step): Promise<void> {
+    const { imageChecks, store, clock } = this.#context
+    if (!imageChecks.areNeeded || this.#unchecked.size === 0) return
+    step.repeatAt(clock.monotonicMs() + imageCheckRetryMs)
+    for (const unit of this.#unchecked) {
+      if (step.isFull) return
+      if (step.writes(keyspace.units.key(unit))) continue
+      const stored = await readLocalRecord(store, keyspace.units, unit)
+      if (stored?.value.file === undefined) continue
+      const record = this.#checked({ ...stored.value, file: stored.value.file })
+      if (record === undefined) return
+      step.compare.push(unchanged(stored.key, stored))
+      this.#put(record, step)
+    }
+  }
+
+  #put(record: UnitRecord, step: Step): void {
+    const checked = this.#context.imageChecks.areNeeded ? this.#checked(record) : undefined
+    if (checked === undefined) this.#unchecked.add(record.name)
+    else this.#unchecked.delete(record.name)
+    step.add(keyspace.units.put(checked ?? record, record.name))
+  }
+
+  /** Undefined until the registry has answered. */
+  #checked(record: UnitRecord): UnitRecord | undefined {
+    if (!needsImageCheck(record)) return record
+    const { imagesToCheck: images = [] } = unitFileOf(record)
+    const key = images.join()
+    if (this.#lastCheck?.key !== key || this.#lastCheck.answer === undefined)
+      this.#lastCheck = { key, answer: this.#context.imageChecks.commonArchitectures(images) }
+    return this.#lastCheck.answer && { ...record, imageArchitectures: this.#lastCheck.answer }
   }
 
   /** The caller must write the returned record. */
