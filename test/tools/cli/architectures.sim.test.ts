@@ -71,6 +71,15 @@ t.test('replicas run where their image can, also after an update', async (t) => 
   t.equal(counts()[2], 0, 'the answer outlasts the registry')
 })
 
+t.test('a service can be scaled down and removed', async (t) => {
+  const { engines, jangada, up, counts } = await start(t, 'arm64')
+  await up({ web: service('both:1', { replicas: 3 }) })
+  await jangada('compose scale web=1')
+  t.equal(engines.flatMap(({ running }) => running).length, 1)
+  await jangada('compose down')
+  t.same(counts(), [0, 0, 0])
+})
+
 t.test('a project on one machine waits for the answers about all of its images', async (t) => {
   const { up, counts } = await start(t, 'arm64')
   await up({ a: { image: 'both:1' }, b: { image: 'arm64:1' } }, '')

@@ -74,9 +74,9 @@ export class ImageChecks {
     for (const name of new Set([...stored.keys(), ...writes.keys()])) {
       const before = stored.get(name)
       const write = writes.get(name) ?? { name, record: before, forgetsCrashes: false }
-      const { file, image } =
-        this.#model.revisions.get(service, write.record?.revision ?? '')?.value ?? {}
-      const unit = write.record && file !== undefined ? { ...write.record, file } : undefined
+      if (write.record?.revision === undefined) continue
+      const { file, image } = this.#model.revisions.get(service, write.record.revision)?.value ?? {}
+      const unit = file === undefined ? undefined : { ...write.record, file }
       if (unit === undefined || !needsImageCheck(unit)) continue
       const images = imagesOf(unit).map((each) => (each === image?.name ? digestName(image) : each))
       const imageArchitectures = answered.get(keyOf(unit)) ?? this.commonArchitectures(images)
