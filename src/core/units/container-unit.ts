@@ -205,6 +205,10 @@ function readSpec(
     runsAs: 'container',
     image: run.image ?? container.words.map(formatUnexpanded).join(' '),
     registries: registriesOf(run, steps, check.resolver, settings.environmentFiles.length > 0),
+    stepImages: imagesOf(
+      steps.filter(({ ignoreFailure }) => !ignoreFailure),
+      { ...check.resolver, specifier: () => unknownValue },
+    ),
     project: service.valuesOfKey(options, 'X-Compose', 'Project').at(-1)?.value,
     container,
     pullPolicy: run.pullPolicy,
@@ -220,18 +224,20 @@ function readSpec(
   }
 }
 
+const imagesOf = (steps: ContainerUnitSpec['steps'], resolver: Resolver): string[] =>
+  steps.flatMap(({ action }) =>
+    'image' in action && action.image
+      ? expandValue(action.image, { ...resolver, budget: wordBudget() })
+      : [],
+  )
+
 function registriesOf(
   run: RunLine,
   steps: ContainerUnitSpec['steps'],
   resolver: Resolver,
   hasEnvironmentFiles: boolean,
 ): ContainerUnitSpec['registries'] {
-  const pulled = steps.flatMap(({ action }) =>
-    'image' in action && action.image
-      ? [knownRegistryOf(expandValue(action.image, { ...resolver, budget: wordBudget() }))]
-      : [],
-  )
-  const all = [run.registry, ...pulled]
+  const all = [run.registry, ...imagesOf(steps, resolver).map(knownRegistryOf)]
   // Without such files, an unknown value is the machine's address, and a worker chooses its own address.
   if (hasEnvironmentFiles && all.includes(undefined)) return 'any'
   return all.filter((registry) => registry !== undefined)

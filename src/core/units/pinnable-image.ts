@@ -1,7 +1,6 @@
 /** Finds the images of a unit that come from a registry, and decides whether a revision keeps the image that it first ran. */
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { isImageReference } from './docker/run.ts'
-import { formatUnexpanded } from './syntax/words.ts'
 import type { ContainerUnitSpec, UnitSpec } from './types.ts'
 
 /**
@@ -21,11 +20,8 @@ export function pinnableImageOf(spec: UnitSpec): string | undefined {
 }
 
 /** The images of the container, its hooks and its pulls, except those that depend on the machine or are in no registry. */
-export function registryImagesOf({ image, steps, pullPolicy }: ContainerUnitSpec): string[] {
-  const others = steps.flatMap(({ action }) =>
-    'image' in action && action.image ? formatUnexpanded(action.image) : [],
-  )
-  return [...new Set(pullPolicy === 'never' ? [] : [image, ...others])].filter(
+export function registryImagesOf({ image, stepImages, pullPolicy }: ContainerUnitSpec): string[] {
+  return [...new Set(pullPolicy === 'never' ? [] : [image, ...stepImages])].filter(
     (each) => isImageReference(each) && blobOfImage(each) === undefined,
   )
 }

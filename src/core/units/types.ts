@@ -204,6 +204,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * unit can have, may choose a registry.
    */
   readonly registries: readonly string[] | 'any'
+  /** The images of the hooks and `docker pull` steps that must succeed, with the variables of the file expanded. */
+  readonly stepImages: readonly string[]
   /** `Project=` of `[X-Compose]`. */
   readonly project: string | undefined
   readonly container: UnexpandedRunCommand

@@ -32,7 +32,7 @@ async function start(t: Test, architecture: 'amd64' | 'arm64') {
     for (const each of ['amd64', 'arm64'] as const) imageStore.publish(`${each}:1`, 1000, [each])
   }
   const directory = t.testdir()
-  const jangada = async (words: string) => {
+  const jangada = async (words: string, expected = 0) => {
     let text = ''
     const print = (more: string) => void (text += more)
     const code = await runCli(words.split(' '), {
@@ -41,12 +41,12 @@ async function start(t: Test, architecture: 'amd64' | 'arm64') {
       ...{ stdout: print, stderr: print },
       projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
     } as CliEnvironment)
-    t.equal(code, 0, code === 0 ? words : `${words}: ${text}`)
+    t.equal(code, expected, code === expected ? words : `${words}: ${text}`)
     return text
   }
-  const up = (services: object, flags = ' --spread') => {
+  const up = (services: object, flags = ' --spread', expected = 0) => {
     writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify({ name: 'shop', services }))
-    return jangada(`compose up${flags}`)
+    return jangada(`compose up${flags}`, expected)
   }
   const counts = () => engines.map(({ running }) => running.length)
   return { cluster, third, engines, jangada, up, counts }
@@ -84,6 +84,13 @@ t.test('a project on one machine waits for the answers about all of its images',
   const { up, counts } = await start(t, 'arm64')
   await up({ a: { image: 'both:1' }, b: { image: 'arm64:1' } }, '')
   t.same(counts(), [0, 0, 2])
+})
+
+t.test('a unit waits if its hook needs another architecture than its image', async (t) => {
+  const { up, counts } = await start(t, 'arm64')
+  const web = { image: 'arm64:1', pre_start: [{ image: 'amd64:1', command: 'true' }] }
+  t.match(await up({ web }, '', 3), 'no architecture in common')
+  t.same(counts(), [0, 0, 0])
 })
 
 t.test('an image that no registry knows may run anywhere', async (t) => {

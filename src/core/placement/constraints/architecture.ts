@@ -24,9 +24,11 @@ export const architecture: Constraint<ArchitectureObstacle> = {
   describe: (obstacle) =>
     obstacle.kind === 'imageCheck'
       ? 'the leader is asking the registry which architectures the image supports'
-      : `its platform or its image needs ${obstacle.wanted.join(' or ')}; the machine is ${obstacle.has}`,
+      : obstacle.wanted.length === 0
+        ? 'its images, including those of its hooks, have no architecture in common'
+        : `its platform or its image needs ${obstacle.wanted.join(' or ')}; the machine is ${obstacle.has}`,
   remedy: (obstacle) =>
-    obstacle.kind === 'imageCheck'
+    obstacle.kind === 'imageCheck' || obstacle.wanted.length === 0
       ? undefined
       : `add an ${obstacle.wanted[0]} machine, or use a platform and an image for ${obstacle.has}`,
   isTemporary: ({ kind }) => kind === 'imageCheck',

@@ -95,10 +95,9 @@ export class ImageChecks {
     const missing = images.filter((image) => !this.#answers.has(image))
     for (const image of missing) void this.#ask(image)
     if (missing.length > 0) return undefined
-    const common = architectures.filter((each) =>
+    return architectures.filter((each) =>
       images.every((image) => this.#answers.get(image)?.includes(each)),
     )
-    return common.length > 0 ? common : [...architectures]
   }
 
   /** An image about which the registry says nothing may run anywhere, as it does in a cluster of one architecture. */

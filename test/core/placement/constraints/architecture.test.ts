@@ -1,6 +1,7 @@
 import t from 'tap'
 import { blobImageName } from '../../../../src/base/units/blobs.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
+import { registryImagesOf } from '../../../../src/core/units/pinnable-image.ts'
 import { parseUnit } from '../../../../src/core/units/unit.ts'
 import { composeWeb } from '../../compose/helpers.ts'
 import { applyPlan, id, machine, placementReasons, unit } from '../fixture.ts'
@@ -61,6 +62,20 @@ t.test('the architecture that a unit file names', async (t) => {
     [host('ConditionArchitecture=|arm64\nConditionArchitecture=|x86-64'), 'any'],
   ] as const)
     t.equal(architecturesOf(file), expected, file)
+})
+
+t.test('the images of hooks count with their variables, unless they may fail', async (t) => {
+  const hook = '/usr/bin/docker run --rm --volumes-from web'
+  const lines = [
+    '[Service]\nEnvironment=TAG=1',
+    `ExecStartPre=${hook} migrate:\${TAG}-%i true`,
+    `ExecStartPre=${hook} local:%H true`,
+    `ExecStartPre=-${hook} optional true`,
+    'ExecStart=/usr/bin/docker run --name web web:${TAG}',
+  ]
+  const parsed = parseUnit('web@2.service', lines.join('\n'))
+  const images = parsed.ok && parsed.spec.runsAs === 'container' && registryImagesOf(parsed.spec)
+  t.same(images, ['web:1', 'migrate:1-2'])
 })
 
 t.test('the architecture that a Compose service names', async (t) => {
