@@ -65,8 +65,11 @@ async function removeMachine(
   throw new Error(`${machine.name} does not leave`)
 }
 
-const machineNames = async (cluster: SimulatedCluster): Promise<string[]> =>
-  (await request<MachinesResponse>(cluster, 'GET', '/v1/machines')).machines.map(({ name }) => name)
+/** Asks the leader, because a machine that was removed cannot read the store. */
+async function machineNames(cluster: SimulatedCluster): Promise<string[]> {
+  const { value } = await requestFrom(cluster, cluster.leader!.machine, 'GET', '/v1/machines')
+  return (value as MachinesResponse).machines.map(({ name }) => name)
+}
 
 for (const role of ['a follower', 'the leader'] as const) {
   t.test(`${role} is drained and removed from the cluster`, async (t) => {
