@@ -315,8 +315,7 @@ export class RunningNode {
     void upgrade?.confirm()
     void Promise.all([blobs.run(), volumes.run()])
     void this.#runWhileAllowedToVote(service, assets, images)
-    nodeMetrics.start()
-    void this.#watchLoad(core, metricsRegistry)
+    void this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#startCertificateRenewal(core, key, disk, streams, nodeCalls)
   }
@@ -493,7 +492,12 @@ export class RunningNode {
   }
 
   /** Adapts Raft's timeouts to the delay of the event loop, and V8's settings to the requests and applied log entries. */
-  async #watchLoad(core: ClusterCore, { metrics }: MetricsRegistry): Promise<void> {
+  async #watchLoad(
+    core: ClusterCore,
+    { metrics }: MetricsRegistry,
+    nodeMetrics: NodeMetrics,
+  ): Promise<void> {
+    nodeMetrics.start()
     const [clock, { signal }] = [this.#clock, this.#stopController]
     const optimization = new EarlyOptimization()
     const memorySaver = new MemorySaver()

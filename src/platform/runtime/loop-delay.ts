@@ -24,10 +24,15 @@ const resolutionMs = 20
 const windowsMax = 60
 
 export function watchLoopDelay(): LoopDelay {
-  const histogram = monitorEventLoopDelay({ resolution: resolutionMs })
+  let sampler: ReturnType<typeof monitorEventLoopDelay> | undefined
   const windows = new DelayWindows(windowsMax)
   return {
     endWindow: (lateMs) => {
+      const histogram = sampler
+      if (histogram === undefined || histogram.count === 0) {
+        windows.add({ count: 1, longest: [lateMs] })
+        return windows.p999()
+      }
       const { count } = histogram
       const longest = Array.from({ length: Math.min(longestMax, count) }, (_, at) => {
         // The histogram records the whole interval between two samples. The delay is the part above the
@@ -36,9 +41,12 @@ export function watchLoopDelay(): LoopDelay {
         return Math.max(0, intervalMs - resolutionMs)
       })
       histogram.reset()
-      windows.add(count > 0 ? { count, longest } : { count: 1, longest: [lateMs] })
+      windows.add({ count, longest })
       return windows.p999()
     },
-    setSampling: (isOn) => (isOn ? histogram.enable() : histogram.disable()),
+    setSampling: (isOn) =>
+      isOn
+        ? (sampler ??= monitorEventLoopDelay({ resolution: resolutionMs })).enable()
+        : sampler?.disable(),
   }
 }
