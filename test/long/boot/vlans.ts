@@ -128,7 +128,9 @@ const guest = await bootDebian({
 t.teardown(() => guest.powerOff())
 t.comment(await guest.runOrThrow(`${nodeScript}\n${clientScript}\nuname -r`, stepMsMax))
 const jangada = `${mediaDirectory}/jangada`
-const token = /A1\.\S+/.exec(await guest.runOrThrow(`${jangada} init`, stepMsMax))?.[0]
+const token = /A1\.\S+/.exec(
+  await guest.runOrThrow(`${jangada} init --no-start --no-check`, stepMsMax),
+)?.[0]
 const links = served.map((vlan) => `--link ${linkOf(vlan)}`).join(' ')
 // Keep the node from raising its scheduling priority. Otherwise it would starve the clients on a slow processor.
 const asService = 'systemd-run --unit=node -p CapabilityBoundingSet=~CAP_SYS_NICE'
