@@ -259,6 +259,25 @@ t.test('the stages that several boot nodes observed are merged into one timeline
   t.end()
 })
 
+t.test('a machine that is off or has left has no problem, and its next boot is shown', (t) => {
+  const [boot, joined] = [
+    bootOf(untilKernel),
+    admission({ requestedMs: 130_000, decidedMs: 131_000 }),
+  ]
+  const power = { state: 'off', cause: 'operator', sinceMs: 0 } as const
+  for (const [text, record] of [
+    ['is off', { ...machine('lost', 200), power }],
+    ['has left', { ...machine('lost', 200), status: 'left' }],
+  ] as const) {
+    const shown = withRecordedStages(boot, joined, record)
+    t.equal(stageText(currentStage(shown)), text)
+    t.equal(findProblem(shown, 60 * minute), undefined)
+    const next = bootOf(exchange(300, 'pxe'))
+    t.same(withRecordedStages(next, joined, record).stages, next.stages)
+  }
+  t.end()
+})
+
 t.test('records from before the current boot are ignored', (t) => {
   const boot = bootOf(untilKernel)
   const earlier = admission({ requestedMs: 1, decidedMs: 2 })

@@ -348,10 +348,10 @@ export function withRecordedStages(
   const beganMs = boot.stages[0]?.beganMs ?? 0
   const recorded = [
     ...admissionStage(admission).filter(({ lastMs }) => lastMs >= beganMs),
-    ...memberStage(machine).filter(({ state, lastMs }) =>
+    ...memberStage(machine).filter(({ lastMs }) =>
       // A machine that restarts quickly is recorded as lost only after its next boot has begun. So "lost" is shown only
       // if the boot has made no progress since.
-      state === 'failed'
+      machine?.status !== 'ready'
         ? lastMs > lastMsOf(boot) && !isOutsideCluster(currentStage(boot).kind)
         : lastMs >= beganMs,
     ),
@@ -393,12 +393,13 @@ function admissionStage(admission: AdmissionRecord): readonly BootStage[] {
 }
 
 function memberStage(machine: MachineRecord | undefined): readonly BootStage[] {
-  if (machine === undefined || ['left', 'off'].includes(statusOf(machine))) return []
-  const { status, statusSinceMs, conditions = [] } = machine
-  const isEngineDown = conditions.some(({ type }) => type === 'EngineReady')
+  if (machine === undefined) return []
+  const [status, { statusSinceMs, conditions = [] }] = [statusOf(machine), machine]
+  const subject = status === 'off' || status === 'left' ? status : ''
+  const isEngineDown = subject === '' && conditions.some(({ type }) => type === 'EngineReady')
   const state = status === 'lost' ? 'failed' : isEngineDown ? 'running' : 'done'
   const times = { beganMs: statusSinceMs, lastMs: statusSinceMs }
-  return [{ kind: 'member', subject: '', state, detail: '', tries: 1, ...times }]
+  return [{ kind: 'member', subject, state, detail: '', tries: 1, ...times }]
 }
 
 /** The stage that is in progress, or else the stage that finished last. */
@@ -464,6 +465,7 @@ function stageTexts(
     case 'admission':
       return { running: 'waits for admission', done: 'is admitted', failed: 'may not join' }
     case 'member':
+      if (subject !== '') return inEveryState(subject === 'off' ? 'is off' : 'has left')
       return { running: 'is registered', done: 'is ready', failed: 'is lost' }
     default:
       return assertNever(kind)

@@ -262,8 +262,8 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'was ready, and is lost',
-    cause: 'the machine is off, or the network is interrupted',
-    remedy: 'switch it on: "jangada machine power on MACHINE"',
+    cause: 'the machine is off or hangs, or the network is interrupted',
+    remedy: 'restart it if it hangs, or switch it on: "jangada machine power on MACHINE"',
     matches: (stage) => hasFailed(stage, 'member'),
     afterSeconds: 0,
   },

@@ -239,7 +239,7 @@ function bootRow(
     name: machine?.name ?? admission?.name ?? null,
     address: machine?.address ?? admission?.address ?? null,
     stage: stageText(current),
-    isReady: current.kind === 'member' && current.state === 'done',
+    isReady: current.kind === 'member' && current.state === 'done' && current.subject === '',
     sinceMs: sinceMsOf(current),
     problem:
       problem === undefined
