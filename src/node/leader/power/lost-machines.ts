@@ -51,7 +51,7 @@ export class LostMachineChecks {
     const upgrade = await readLocalRecord(store, upgrades, 'current')
     const afterMs = cycleAfterMs(facts, upgrade?.value, settings)
     if (!this.#lost.takeCycle(id, afterMs, context.clock.monotonicMs())) return
-    const message = `${name} is being power-cycled, because it has been lost for ${afterMs / 1000} s`
+    const message = `${name} is being power-cycled, because it has been lost for over ${afterMs / 1000} s`
     const event = { kind: 'machine.power-cycle', severity: 'warning', message } as const
     await this.#records.write(stored, { state: 'waking', cause: 'lost' }, event)
   }

@@ -174,6 +174,11 @@ export class Wakes {
       isCycle && stored.value.seenOff !== true
         ? await this.#cutPower(stored, bmc)
         : await this.#send(stored.value, bmc, ways.senders(), earlier)
+    if (result.bmcError && result.bmcError.code !== sent?.bmcError?.code)
+      this.#options.context.log.warn('a BMC has failed', {
+        machine: id,
+        cause: result.bmcError.message,
+      })
     const sender = result.sender?.id
     const bmcError = result.bmc ? undefined : (result.bmcError ?? sent?.bmcError)
     // Postpone only if nothing was ever sent. After a packet, the machine may be booting even if the sender is gone.
