@@ -149,8 +149,7 @@ const callApi = (url: string, ...options: readonly string[]): Promise<string> =>
 
 const setSubnet = (vlan: number, settings: Readonly<Record<string, string>>): Promise<string> =>
   callApi(
-    'boot',
-    'subnet',
+    'subnets',
     '-X',
     'PATCH',
     '--json',
