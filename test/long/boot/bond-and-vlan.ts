@@ -113,7 +113,7 @@ const linkArguments = [
 ]
 await onNode('boot', 'profile', 'set', 'default', `kernel-arguments=${kernelArguments.join(' ')}`)
 await onNode(
-  ...['profiles', 'set', 'bonded', `match-mac=${bonded.mac}`],
+  ...['boot', 'profile', 'set', 'bonded', `match-mac=${bonded.mac}`],
   `kernel-arguments=${[...kernelArguments, ...linkArguments].join(' ')}`,
 )
 
