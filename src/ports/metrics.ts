@@ -64,7 +64,7 @@ export const metricHelp = {
   jangada_engine_disk_inodes: 'Inodes of the file system with the images.',
   jangada_engine_disk_size_bytes: 'Size of the file system with the images.',
   jangada_event_loop_delay_seconds:
-    'Delay of the event loop: the 99.9th percentile of the last minute.',
+    'Delay of the event loop: the 99.9th percentile of the last minute; on a worker, the 90th.',
   jangada_heartbeat_duration_seconds: 'Time from a heartbeat to its acknowledgement.',
   jangada_heartbeat_failures_total: 'Heartbeats that a voter did not acknowledge.',
   jangada_images_removed_bytes_total: 'Disk space freed by the removal of images.',

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { sleep } from '../../src/ports/clock.ts'
 import { nodeService } from '../../rack/cluster.ts'
-import { hostNames, votersOf, waitForStatus } from '../../rack/demo/expected-state.ts'
+import { hostNames, leaderOf, votersOf, waitForStatus } from '../../rack/demo/expected-state.ts'
 import type { Rack } from '../../rack/rack.ts'
 import type { Progress } from './benchmark.ts'
 import { type Figure, median, singleFigure } from './figures.ts'
@@ -81,14 +81,13 @@ export function benchIdle(options: IdleOptions, progress: Progress): Promise<Fig
 }
 
 async function jangadaOn(rack: Rack, name: string): Promise<System> {
-  const { machines, leader } = await waitForStatus(
+  const settled = await waitForStatus(
     rack,
     'n1',
     'three voters',
     (status) => votersOf(status).length === voterCount,
   )
-  const host = machines.find(({ id }) => id === leader?.machineId)?.name ?? ''
-  return { name, rack, service: nodeService, leader: host }
+  return { name, rack, service: nodeService, leader: leaderOf(settled) }
 }
 
 async function costOf(system: System, seconds: number): Promise<Cost> {
