@@ -765,6 +765,7 @@ export class RunningNode {
       },
       connect: (host) => core.connect(host),
       quorum: () => core.quorum(),
+      askScheduler: core.askScheduler,
       secretMatches: (request) => core.secretMatches(request),
       readComposeFile: composeReader(isBinary() ? [] : process.argv.slice(1, 2)),
       logs: this.#logs,

@@ -49,6 +49,7 @@ import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
 import type { JobBlobs } from './leader/jobs/context.ts'
 import { Jobs, type JobsOptions } from './leader/jobs/jobs.ts'
+import { checkExplainedUnit, checkExplanation } from './leader/placement/explanation.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/voters/quorum-report.ts'
 import { LeaderControllers, type LeaderControllersOptions } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
@@ -737,6 +738,9 @@ export class ClusterCore {
     return checkQuorum(await this.forwarder.callLeader('member.quorum', {}, quorumTimeoutMs))
   }
 
+  readonly askScheduler = async (unit: string) =>
+    checkExplanation(await this.forwarder.callLeader('placement.explain', unit, quorumTimeoutMs))
+
   #ownQuorum(): QuorumReport {
     const report = this.#leaderControllers?.quorum()
     if (report !== undefined) return report
@@ -760,6 +764,10 @@ export class ClusterCore {
             this.transferTo(memberId(checkTransfer(body).to))
             return {}
           },
+        ],
+        [
+          'placement.explain',
+          async (body) => this.#leaderControllers?.explain(checkExplainedUnit(body)) ?? null,
         ],
         ['member.quorum', async (): Promise<unknown> => this.#ownQuorum()],
       ]),

@@ -608,6 +608,7 @@ export class SimulatedProcess {
       metricsHistory: this.#metrics.history,
       connect: (host) => core.connect(host),
       quorum: () => core.quorum(),
+      askScheduler: core.askScheduler,
       logs: this.logs,
       blobs: this.blobs,
       unitExec: () => {

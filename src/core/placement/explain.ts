@@ -6,12 +6,10 @@ import { assertNever } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import { staysForResultText, staysToFinishText } from '../../base/text/reasons.ts'
-import { rankingFor, describeRanking } from './ranking.ts'
+import { rankingFor, describeRanking, spreadCountsOf } from './ranking.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
-import { machineOfOldCopy } from './constraints/fencing.ts'
-import { isLeaving, withoutLeavingPlacements } from './leaving-placements.ts'
 import {
   describeObstacle,
   isTemporary,
@@ -40,22 +38,17 @@ export interface MachineReason {
   readonly units: number
 }
 
-/** Explains the placement of any unit in one snapshot of the cluster. */
+/** Explains the placement of any unit in one state of the cluster. */
 export class Explainer {
-  readonly #snapshot: Snapshot
   readonly #cluster: SchedulerState
 
-  private constructor(snapshot: Snapshot, cluster: SchedulerState) {
-    this.#snapshot = snapshot
+  constructor(cluster: SchedulerState) {
     this.#cluster = cluster
   }
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
   static *fromSnapshotYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
-    const cluster = yield* schedulerStateYielding(withoutLeavingPlacements(snapshot))
-    for (const { displaced, ...placement } of snapshot.placements.filter(isLeaving))
-      if (displaced !== undefined) cluster.displacedPlacements.set(placement, displaced)
-    return new Explainer(snapshot, cluster)
+    return new Explainer(yield* schedulerStateYielding(snapshot))
   }
 
   /**
@@ -74,7 +67,7 @@ export class Explainer {
    */
   #oldCopyObstacle(unit: SchedulerUnit): Obstacle | undefined {
     const obstacleFor = (each: SchedulerUnit): Obstacle | undefined => {
-      const where = machineOfOldCopy(each, this.#snapshot)
+      const where = this.#cluster.oldCopies.awaitedMachineOf(each.name)
       return where && { kind: 'oldCopy', where }
     }
     const { groups } = this.#cluster
@@ -113,6 +106,7 @@ function reasonsFor(
   const describe = (obstacle: Obstacle): string =>
     describeObstacle(obstacle, nameOf, { unit, cluster })
   const clearsSoon = temporaryObstacles(cluster)
+  const spread = spreadCountsOf(unit, cluster)
   const lost = [...cluster.machines.values()].filter(({ machine }) => machine.status === 'lost')
   const ordered = [...cluster.candidates.toSorted(rankingFor(unit, cluster)), ...lost]
   const best = ordered.find((each) => obstacleOf(unit, each, cluster) === undefined)
@@ -156,7 +150,7 @@ function reasonsFor(
       machine,
       verdict: 'possible',
       obstacle,
-      text: `${rank}${replacing}: ${describeRanking(unit, cluster, each)}`,
+      text: `${rank}${replacing}: ${describeRanking(unit, spread, each)}`,
       units,
     }
   })

@@ -36,14 +36,14 @@ export function rankingFor(unit: SchedulerUnit, cluster: SchedulerView): Compari
     compareScore(a, b) || (a.machine.id < b.machine.id ? -1 : a.machine.id > b.machine.id ? 1 : 0)
 }
 
+/** A template may have thousands of instances, so they are counted once and not for each machine. */
+export const spreadCountsOf = ({ name, rules }: SchedulerUnit, cluster: SchedulerView) =>
+  rules.spread.map((label) => ({ label, counts: cluster.instanceCounts(name, label) }))
+
 /** Like `rankingFor`, but returns zero for machines that are equally good. */
 export function scoreComparisonFor(unit: SchedulerUnit, cluster: SchedulerView): Comparison {
-  const { spread, prefer, strategy } = unit.rules
-  // A template may have thousands of instances, so they are counted once and not for each pair of machines.
-  const countsByLabel = spread.map((label) => ({
-    label,
-    counts: cluster.instanceCounts(unit.name, label),
-  }))
+  const { prefer, strategy } = unit.rules
+  const countsByLabel = spreadCountsOf(unit, cluster)
   return (a, b) => {
     const failures = failuresOn(unit, a) - failuresOn(unit, b)
     if (failures !== 0) return failures
@@ -91,14 +91,14 @@ const countText = (count: number, noun: string): string =>
 /** Describes the machine's ranking for the unit in one line. */
 export function describeRanking(
   unit: SchedulerUnit,
-  cluster: SchedulerView,
+  countsByLabel: ReturnType<typeof spreadCountsOf>,
   state: MachineState,
 ): string {
-  const spread = unit.rules.spread.map((key) => {
+  const spread = countsByLabel.map(({ label: key, counts }) => {
     const value = state.machine.metadata[key]
     const withLabel = value === undefined ? `without ${key}` : `with ${key}=${value}`
     const where = key === eachMachine ? 'here' : withLabel
-    return `${countText(cluster.countSameTemplate(unit.name, key, state), 'instance')} of its template ${where}`
+    return `${countText(counts.get(spreadValueOf(state.machine, key)) ?? 0, 'instance')} of its template ${where}`
   })
   const weight = preferenceWeight(unit.rules.prefer, state.machine)
   const reservedShare =

@@ -5,7 +5,7 @@
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
-import { describeRanking, scoreComparisonFor } from './ranking.ts'
+import { describeRanking, scoreComparisonFor, spreadCountsOf } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { withoutLeavingPlacements } from './leaving-placements.ts'
@@ -105,7 +105,8 @@ function findBetterMachine(unit: SchedulerUnit, cluster: SchedulerState): Move |
     if (mayRun && victimsOf(unit, state, cluster).length === 0) best = state
   }
   const to = best.machine.id
-  const why = `new machine: ${describeRanking(unit, cluster, best)}; current machine: ${describeRanking(unit, cluster, current)}`
+  const spread = spreadCountsOf(unit, cluster)
+  const why = `new machine: ${describeRanking(unit, spread, best)}; current machine: ${describeRanking(unit, spread, current)}`
   cluster.place(unit, best)
   return to === from ? undefined : { unit: unit.name, from, to, why }
 }

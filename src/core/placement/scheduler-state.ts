@@ -6,7 +6,6 @@
  * `unitSets` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
  * is in `unresolvedPlacements`.
  */
-import { spreadValueOf } from '../../base/units/placement-rules.ts'
 import { assert, assertPresent } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
@@ -142,10 +141,6 @@ export class SchedulerState implements SchedulerView {
     return ![...this.colocatedDependents.dependentsOf(name)].some(
       (dependent) => this.unit(dependent)?.wanted === true,
     )
-  }
-
-  countSameTemplate(unit: UnitName, spreadKey: string, { machine }: MachineState): number {
-    return this.instanceCounts(unit, spreadKey).get(spreadValueOf(machine, spreadKey)) ?? 0
   }
 
   /** The unit itself and, if it is an instance, all instances of its template. */

@@ -32,11 +32,9 @@ export interface SchedulerView {
   unit(name: UnitName): SchedulerUnit | undefined
   machinesOf(unit: string): ReadonlySet<MachineId>
   /**
-   * Counts the other instances of the unit's template. An instance counts if its machine is ready and has the same
-   * value for the label `key` as `state.machine`. Returns 0 for a unit that is not an instance.
+   * Counts the other instances of the unit's template on ready machines, for each value of the label `key`. Values with a
+   * count of 0 are left out.
    */
-  countSameTemplate(unit: UnitName, key: string, state: MachineState): number
-  /** Like `countSameTemplate`, for each value of the label; values with a count of 0 are left out. */
   instanceCounts(unit: UnitName, key: string): ReadonlyMap<string | undefined, number>
 }
 

@@ -6,6 +6,7 @@ import type { MachineId, UnitName } from '../../base/ids.ts'
 import { runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { SchedulerState } from './scheduler-state.ts'
 import { type PlanInput, planFrom } from './plan.ts'
+import { Explainer, type MachineReason } from './explain.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
 import type { ReplacesRelation } from './constraints/replaces.ts'
@@ -110,6 +111,12 @@ export class Scheduler {
     )
     if (!this.#cluster.displacedPlacements.isEmpty) return true
     return stoppingPlacements.size > 0 || movingPlacements.size > 0 || isReplacementAwaited
+  }
+
+  /** See `Explainer.why`. Undefined for an unknown unit. */
+  why(name: string, nameOf: (machine: MachineId) => string): MachineReason[] | undefined {
+    const unit = this.#cluster.unit(name as UnitName)
+    return unit && new Explainer(this.#cluster).why(unit, nameOf)
   }
 
   /** Which unit replaces which, among all units. */

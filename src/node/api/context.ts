@@ -25,6 +25,7 @@ import type { AuditEntry, AuditQuery } from '../audit/audit-entry.ts'
 import type { AuditLog } from '../audit/audit-log.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { Builds } from '../blobs/builds.ts'
+import type { Explanation } from '../leader/placement/explanation.ts'
 import type { QuorumReport } from '../leader/voters/quorum-report.ts'
 import type { MetricsHistory } from '../metrics/history-keeper.ts'
 import type { BootsOfNode } from '../boot/boots-call.ts'
@@ -116,6 +117,8 @@ export interface ApiContext {
    * The members as the leader sees them. Rejects with JGD_NO_QUORUM, or when the leader does not answer.
    */
   readonly quorum: () => Promise<QuorumReport>
+  /** Calls `PlacementController.explain` on the leader. Rejects as `quorum` does. */
+  readonly askScheduler: (unit: string) => Promise<Explanation | null>
   /** The output of units on any machine. */
   readonly logs: LogAccess
   /**

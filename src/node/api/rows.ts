@@ -13,7 +13,7 @@ import {
   noNeeds,
 } from '../../base/units/resources.ts'
 import { publicMessageOf } from '../../core/records/event-kinds.ts'
-import { generationOf } from '../../core/records/keyspace.ts'
+import { generationOf, placements as placementKind } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
@@ -73,11 +73,14 @@ function memberRow(records: ClusterRecords, view: MemberView, member: MemberReco
   }
 }
 
-export function machineRows(records: ClusterRecords): MachineRow[] {
-  const counts = new Map<string, number>()
-  for (const { value } of records.placements) {
-    counts.set(value.machine, (counts.get(value.machine) ?? 0) + 1)
-  }
+/** `placed`: all placements, if `records` has only some. */
+export function machineRows(
+  records: ClusterRecords,
+  placed: readonly { readonly key: string }[] = records.placements,
+): MachineRow[] {
+  const byMachine = Map.groupBy(placed, ({ key }) =>
+    key.slice(placementKind.prefix.length, key.lastIndexOf('/')),
+  )
   return sortedMachines(records).map((machine) => {
     const { id, name, address, metadata, conditions = [] } = machine
     // Show the encryption report that the leader has accepted, because the other machines use that one. It may differ
@@ -89,7 +92,7 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
       address,
       status: statusOf(machine),
       metadata,
-      units: counts.get(id) ?? 0,
+      units: byMachine.get(id)?.length ?? 0,
       conditions: conditions.map(conditionRow),
       ...(encryption && { overlay: overlayRow(encryption) }),
     }

@@ -27,7 +27,7 @@ import { listAll, listRecords } from './follow.ts'
 import { type RecordReader, timeSlicedReader } from './record-access.ts'
 import { snapshotYielding } from './scheduler-input.ts'
 import { parseUnitFiles, unitFileOf } from './unit-files.ts'
-import { listUnits } from './units.ts'
+import { listUnits, type UnitQuery } from './units.ts'
 import { type Service } from '../../core/records/schemas/service.ts'
 
 export interface ClusterRecords {
@@ -62,15 +62,18 @@ export interface ClusterRecords {
  */
 const attemptsMax = 3
 
-/** Leaves out the services and units whose names do not begin with `prefix`. Rejects as `StoreAccess.range` does. */
+/** `prefix` chooses services and units. `only` chooses units, with their placements and states. */
+type Selection = Pick<UnitQuery, 'prefix' | 'only'>
+
+/** Rejects as `StoreAccess.range` does. */
 export async function readCluster(
   store: RecordReader,
   consistency: Consistency = 'local',
-  prefix = '',
+  selection: Selection = {},
 ): Promise<ClusterRecords> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await readOnce(store, consistency, prefix)
+      return await readOnce(store, consistency, selection)
     } catch (error) {
       if (!isJangadaError(error, 'JGD_COMPACTED') || attempt === attemptsMax) throw error
     }
@@ -84,11 +87,11 @@ export async function readCluster(
 export async function readClusterWithFiles(
   { store, clock }: { readonly store: RecordReader; readonly clock: Clock },
   consistency: Consistency = 'local',
-  prefix = '',
+  selection: Selection = {},
 ): Promise<ClusterRecords> {
-  const records = await readCluster(timeSlicedReader({ store, clock }), consistency, prefix)
+  const records = await readCluster(timeSlicedReader({ store, clock }), consistency, selection)
   // `parseUnitFiles` would forget the files of all other units.
-  if (prefix === '') await parseUnitFiles(records.units, clock)
+  if (!selection.prefix && !selection.only) await parseUnitFiles(records.units, clock)
   else await new TimeSlices(clock).runToEnd(forEachYielding(records.units.values(), unitFileOf))
   return records
 }
@@ -96,7 +99,7 @@ export async function readClusterWithFiles(
 async function readOnce(
   store: RecordReader,
   consistency: Consistency,
-  prefix: string,
+  { prefix = '', only }: Selection,
 ): Promise<ClusterRecords> {
   const settingsKey = { key: keyspace.clusterSettings.key('cluster') }
   const first = await store.range(settingsKey, consistency)
@@ -107,13 +110,13 @@ async function readOnce(
   const machines = await read<MachineRecord>(keyspace.machines)
   const members = await read<MemberRecord>(keyspace.members)
   const readByMachine = async <T>(kind: RecordKind<T, readonly string[]>) => {
-    if (prefix === '') return read(kind)
+    if (prefix === '') return listRecords(store, kind, 'local', { at, only })
     const found: (readonly Stored<T>[])[] = []
     for (const { value } of machines)
-      found.push(await listRecords(store, kind, 'local', { at, under: [value.id], prefix }))
+      found.push(await listRecords(store, kind, 'local', { at, under: [value.id], prefix, only }))
     return found.flat()
   }
-  const units = await listUnits(store, { at, prefix })
+  const units = await listUnits(store, { at, prefix, only })
   const services = await listRecords<Service>(store, keyspace.services, 'local', { at, prefix })
   const placements = await readByMachine<PlacementRecord>(keyspace.placements)
   const states = await readByMachine<UnitStateRecord>(keyspace.states)

@@ -156,11 +156,15 @@ async function readPages(
   }
 }
 
+export const lastPartOf = (key: string): string => key.slice(key.lastIndexOf('/') + 1)
+
 interface ListOptions {
   readonly under?: readonly string[]
   /** The beginning of the part of the key that follows `under`. */
   readonly prefix?: string
   readonly at?: Revision
+  /** Chooses records by the last part of their keys. The others are not parsed. */
+  readonly only?: ((name: string) => boolean) | undefined
 }
 
 /** Lists the records of one kind, optionally only those whose keys begin with `under` and `prefix`. */
@@ -168,7 +172,7 @@ export async function listRecords<T>(
   store: Pick<StoreAccess, 'range'>,
   kind: Pick<RecordKind<T, readonly string[]>, 'range' | 'read' | 'under'>,
   consistency: Consistency,
-  { under = [], prefix = '', at }: ListOptions = {},
+  { under = [], prefix = '', at, only }: ListOptions = {},
 ): Promise<readonly Stored<T>[]> {
   const whole = kind.under(...under)
   const key = whole.key + prefix
@@ -176,7 +180,8 @@ export async function listRecords<T>(
   const records: Stored<T>[] = []
   const options = { at, keysOnly: false }
   await readPages(store, range, consistency, options, (page) => {
-    records.push(...page.flatMap((item) => kind.read(item) ?? []))
+    const chosen = only ? page.filter((item) => only(lastPartOf(item.key))) : page
+    records.push(...chosen.flatMap((item) => kind.read(item) ?? []))
   })
   return records
 }

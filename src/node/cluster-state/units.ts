@@ -110,18 +110,20 @@ export function rangeOfService(service: string): KeyRange {
   return { key, rangeEnd: prefixEnd(key) }
 }
 
-interface UnitQuery {
+export interface UnitQuery {
   /** Only the units of this service, including its template. */
   readonly service?: string
   /** Only the units whose names begin with this text, which has no `@`. Not together with `service`. */
   readonly prefix?: string
+  /** Only the units with these names. */
+  readonly only?: ((unit: string) => boolean) | undefined
   readonly at?: Revision
 }
 
 /** Lists units from this node's copy of the store. */
 export async function listUnits(
   store: RecordReader,
-  { service, prefix = '', at }: UnitQuery = {},
+  { service, prefix = '', only, at }: UnitQuery = {},
 ): Promise<readonly Stored<UnitRecord>[]> {
   const options = { prefix, at: at ?? (await store.range({ key: units.prefix }, 'local')).revision }
   const under = service === undefined ? [] : [service]
@@ -137,7 +139,7 @@ export async function listUnits(
       return undefined
     return withFile(unit, (key) => files.get(key))
   }
-  return listRecords(store, { range, read, under: () => range }, 'local', options)
+  return listRecords(store, { range, read, under: () => range }, 'local', { ...options, only })
 }
 
 /**

@@ -112,6 +112,8 @@ export class LeaderControllers {
     return this.#placement?.unplacedUnitCount
   }
 
+  explain = (unit: string) => this.#placement?.explain(unit)
+
   handleApplied(command: Command): void {
     this.#leases?.handleApplied(command)
   }

@@ -136,9 +136,7 @@ export async function makeNode(
     readAudit: async (machine, query) => (machine === ids.n1 ? audit.read(query) : []),
     readLastCredentialUses: async (machine) => (machine === ids.n1 ? audit.lastUses() : {}),
     inspectMachine: async () => healthyInspection,
-    rotateCa: async () => {
-      throw new Error('this test rotates no CA')
-    },
+    rotateCa: () => Promise.reject(new Error('this test rotates no CA')),
     ...fixedMetrics,
     enrol: async () => {
       throw new Error('this test enrols no machine')
@@ -151,6 +149,7 @@ export async function makeNode(
     quorum: async () => {
       throw new JangadaError('JGD_NO_QUORUM', 'there is no leader')
     },
+    askScheduler: async () => null,
     logs: fixedLogs(),
     unitExec: () => {
       throw new Error('this test runs no command')

@@ -8,7 +8,7 @@
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { confirmOffCommand } from '../../../base/machines/argument.ts'
-import type { SchedulerPlacement, SchedulerUnit, Snapshot } from '../types.ts'
+import type { SchedulerPlacement, Snapshot } from '../types.ts'
 import type { Constraint } from './constraint.ts'
 
 interface FencingObstacle {
@@ -73,6 +73,13 @@ export class OldCopies {
     return this.#mayRun.get(unit) ?? noMachines
   }
 
+  /** The machine with the old copy that has to stop before the unit is placed elsewhere. */
+  awaitedMachineOf(unit: UnitName): MachineId | undefined {
+    return [...this.machinesOf(unit)].find(
+      (machine) => this.leaveAction({ unit, machine }) === 'wait',
+    )
+  }
+
   leaveAction({ unit, machine }: Pick<SchedulerPlacement, 'unit' | 'machine'>): LeaveAction {
     if (!this.machinesOf(unit).has(machine)) return 'unplace'
     return this.#stopping.has(`${machine}/${unit}`) || !this.#isReady(machine)
@@ -86,23 +93,6 @@ export function oldCopiesIn({ machines, placements }: Snapshot): OldCopies {
   const copies = new OldCopies((id) => ready.has(id))
   for (const placement of placements) if (placement.fence !== undefined) copies.set(placement)
   return copies
-}
-
-/**
- * The machine with the old copy that has to stop before the unit is placed elsewhere. Undefined if there is
- * none.
- */
-export function machineOfOldCopy(unit: SchedulerUnit, snapshot: Snapshot): MachineId | undefined {
-  const ready = new Set(
-    snapshot.machines.flatMap(({ id, status }) => (status === 'ready' ? [id] : [])),
-  )
-  return snapshot.placements.find(
-    ({ unit: name, machine, fence }) =>
-      name === unit.name &&
-      fence !== undefined &&
-      !fence.hasStopped &&
-      (fence.isLeaving || !ready.has(machine)),
-  )?.machine
 }
 
 const noMachines: ReadonlySet<MachineId> = new Set()

@@ -8,7 +8,7 @@ import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { ClusterModel, type ModelListener } from '../../cluster-state/cluster-model.ts'
-import { startFollowing } from '../../cluster-state/follow.ts'
+import { lastPartOf, startFollowing } from '../../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.ts'
 import type { PublicEvent } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
@@ -16,8 +16,6 @@ import { eventRow } from '../rows.ts'
 import { LiveUnits, type SharedRecords } from './live-units.ts'
 import { byName } from './names.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
-
-const unitOfKey = (key: string): string => key.slice(key.lastIndexOf('/') + 1)
 
 export class LiveCluster {
   readonly #views: RecordView<unknown, readonly string[]>[] = []
@@ -145,7 +143,7 @@ export class LiveCluster {
     const { units, crashes, placements, states, services, statuses, projects } = this.model
     if (view === services || view === statuses || view === projects) return this.#sharedChanged()
     if (view !== units && view !== crashes && view !== placements && view !== states) return
-    this.units.markChanged(unitOfKey(key))
+    this.units.markChanged(lastPartOf(key))
     this.#update.request()
   }
 
@@ -154,7 +152,7 @@ export class LiveCluster {
     await this.#slices.yieldToEventLoop()
     await this.model.reached(0)
     if (this.model.revision === undefined) return
-    for (const key of this.#leaving.takeChangedKeys()) this.units.markChanged(unitOfKey(key))
+    for (const key of this.#leaving.takeChangedKeys()) this.units.markChanged(lastPartOf(key))
     const [hasSharedChanged, { version }] = [this.#hasSharedChanged, this.units]
     this.#hasSharedChanged = false
     const machines = this.#machines

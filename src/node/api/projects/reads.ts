@@ -62,7 +62,7 @@ export async function listProjects(
   )
   const all = await listRecords(context.store, projects, 'local')
   const prefix = isProjectName(onlyName ?? '') ? `${onlyName}-` : ''
-  const records = await readClusterWithFiles(context, 'local', prefix)
+  const records = await readClusterWithFiles(context, 'local', { prefix })
   const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
   const rows: ProjectRow[] = []
   for (const { value } of all) {

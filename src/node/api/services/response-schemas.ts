@@ -1,7 +1,7 @@
 /** The response schemas of the routes for services and their histories. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/service.ts'
-import { fieldsOf, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import { fieldsOf, flag, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import {
   listingSchema,
   unitChangeResponseSchema,
@@ -55,6 +55,7 @@ export const servicesResponseSchema = namedSchema(
       Type.Object({
         ...serviceRowSchema.properties,
         units: Type.Optional(list(serviceUnitSchema, 'Only with `units=true`.')),
+        hasMoreUnits: flag('`brief=true` has left out some units.'),
       }),
     ),
   },

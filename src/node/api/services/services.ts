@@ -9,6 +9,7 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
+import { boolean } from '../fields.ts'
 import { hasAccess, type Permissions, readUnitVisibility } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
@@ -42,23 +43,20 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists services with their status',
       querystring: Type.Object({
         project: Type.Optional(Type.String({ description: 'Only the services of this project.' })),
-        units: Type.Optional(
-          Type.Boolean({
-            description: 'Also list the units of each service. This reads all units.',
-          }),
+        units: Type.Optional(boolean('Also list the units of each service. This reads all units.')),
+        brief: Type.Optional(
+          boolean('In a large cluster, list only a few units of each revision.'),
         ),
       }),
       responses: { 200: servicesResponseSchema },
     },
-    handler: async ({ query: { project, units }, caller }) => {
+    handler: async ({ query: { project, units, brief }, caller }) => {
       const view = await readMemberView(context)
       const all = await readServiceRows(timeSlicedReader(context))
       const rows = all.filter((row) => (project ?? row.project) === row.project)
       const visible = await visibleRows(context, permissionsOf(caller), rows)
-      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller)))
-      const services = unitsOf
-        ? visible.map((row) => ({ ...row, units: unitsOf(row.name) }))
-        : visible
+      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller), brief))
+      const services = unitsOf ? visible.map((row) => ({ ...row, ...unitsOf(row.name) })) : visible
       return { revision: view.revision, stale: stalenessOf(view), services }
     },
   }),

@@ -5,14 +5,14 @@ import { portKey } from '../../../base/network/overlay.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
 import { byInstance, pointerOn, serviceOf } from '../../../base/units/services.ts'
 import { hasHealthyContainer } from '../../../base/units/serving.ts'
-import { projects } from '../../../core/records/keyspace.ts'
+import { projects, units as unitKind } from '../../../core/records/keyspace.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { Service } from '../../../core/records/schemas/service.ts'
 import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import type { StoreContext } from '../../cluster-state/record-access.ts'
+import { type StoreContext, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import type { UnitRow } from '../response-schemas.ts'
@@ -26,12 +26,42 @@ import { isOnAllAddresses } from '../../../base/units/resources.ts'
 /** A range can publish thousands of ports. */
 const addressesMax = 16
 
+/** A brief list is complete in a cluster with up to this many units. */
+const completeUnitsMax = 2000
+/** Otherwise it has this many units for each revision and desired state of a service. */
+const samplesMax = 3
+
+/** The units that a brief list leaves out, and their services. */
+async function readOmitted(context: StoreContext) {
+  const omitted = { units: new Set<string>(), services: new Set<string>() }
+  const all = await listRecords(timeSlicedReader(context), unitKind, 'local')
+  if (all.length <= completeUnitsMax) return undefined
+  const counts = new Map<string, number>()
+  await new TimeSlices(context.clock).runToEnd(
+    forEachYielding(all, ({ value: { name, revision, desired } }) => {
+      const service = serviceOf(name)
+      const group = `${service} ${revision} ${desired}`
+      const count = (counts.get(group) ?? 0) + 1
+      counts.set(group, count)
+      if (count <= samplesMax || name === service) return
+      omitted.units.add(name)
+      omitted.services.add(service)
+    }),
+  )
+  return omitted
+}
+
 /** Returns a function that lists the units of a service that the caller may see. */
 export async function readServiceUnits(
   context: StoreContext,
   permissions: Permissions,
-): Promise<(service: string) => readonly ServiceUnit[]> {
-  const { visible, redactOthers } = visibleTo(permissions, await readClusterWithFiles(context))
+  isBrief = false,
+): Promise<(service: string) => { units: readonly ServiceUnit[]; hasMoreUnits?: true }> {
+  // A limited token might see none of the samples.
+  const omitted = isBrief && !permissions.limits ? await readOmitted(context) : undefined
+  const only = omitted && ((unit: string) => !omitted.units.has(unit))
+  const records = await readClusterWithFiles(context, 'local', { only })
+  const { visible, redactOthers } = visibleTo(permissions, records)
   const allProjects = await listRecords(context.store, projects, 'local')
   const byName = new Map(allProjects.map(({ value }) => [value.name, value]))
   const byService = new Map<string, ServiceUnit[]>()
@@ -55,7 +85,10 @@ export async function readServiceUnits(
   }
   const slices = new TimeSlices(context.clock)
   await slices.runToEnd(forEachYielding(await slices.runToEnd(unitRowsYielding(visible)), add))
-  return (service) => (byService.get(service) ?? []).toSorted((a, b) => byInstance(a.name, b.name))
+  return (service) => ({
+    units: (byService.get(service) ?? []).toSorted((a, b) => byInstance(a.name, b.name)),
+    ...(omitted?.services.has(service) && { hasMoreUnits: true }),
+  })
 }
 
 /** By service and revision id: the number of the newest entry of the project that has this file. */

@@ -21,7 +21,7 @@ import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
 import { visibleServiceRows } from '../services/rows.ts'
-import { redactQuery } from '../fields.ts'
+import { boolean, redactQuery } from '../fields.ts'
 
 const json = 'application/json; charset=utf-8'
 const noStore = { 'cache-control': 'no-store' }
@@ -30,6 +30,7 @@ const open = { method: 'GET', access: 'open', listeners: everyListener } as cons
 
 export function publicRoutes(context: ApiContext): Route[] {
   const source = new StatusSource(context)
+  const briefSource = new StatusSource(context, { isBrief: true })
   const statusText = new StatusText(context)
   return [
     ...monitoringRoutes(context),
@@ -51,12 +52,22 @@ export function publicRoutes(context: ApiContext): Route[] {
       schema: {
         operationId: 'getStatus',
         summary: 'The status of the cluster',
-        querystring: redactQuery,
+        querystring: Type.Object({
+          ...redactQuery.properties,
+          brief: Type.Optional(boolean('`units` may leave out all but the instances of jobs.')),
+        }),
         responses: { 200: Type.Union([statusReportSchema, publicStatusSchema]) },
       },
       handler: async (request, reply) => {
         reply.type(json)
-        return renderStatusFor(statusText, redactingPermissionsOf(request), await source.read())
+        const permissions = redactingPermissionsOf(request)
+        // The records of the units decide what a limited token sees.
+        const isBrief = request.query.brief === true && permissions.limits === undefined
+        return renderStatusFor(
+          statusText,
+          permissions,
+          await (isBrief ? briefSource : source).read(),
+        )
       },
     }),
     ...bootFileRoutes(context),

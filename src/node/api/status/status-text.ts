@@ -118,7 +118,7 @@ function* listsYielding(
   yield* forEachYielding(snapshot.services, (row) => {
     services.push(JSON.stringify(shouldRedactMessages ? publicServiceRow(row) : row))
   })
-  const machines = machineRows(records)
+  const machines = machineRows(records, snapshot.placed)
   yield undefined
   const otherFields = jsonWithoutBraces({
     machines,

@@ -6,11 +6,12 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { revision } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
-import { floatingAddresses } from '../../../core/records/keyspace.ts'
+import { jobNameOf } from '../../../base/units/jobs.ts'
+import { floatingAddresses, jobs, placements } from '../../../core/records/keyspace.ts'
 import type { FloatingAddressRecord } from '../../../core/records/schemas/floating-address.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
-import { listRecords } from '../../cluster-state/follow.ts'
+import { lastPartOf, listAll, listRecords } from '../../cluster-state/follow.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
 import type { PublicEvent, UnitRow } from '../response-schemas.ts'
@@ -25,6 +26,8 @@ export const eventsInStatus = 50
 
 interface CachedStatus {
   readonly records: ClusterRecords
+  /** Only in a brief status: the keys of all placements. */
+  readonly placed: readonly { readonly key: string }[] | undefined
   readonly services: readonly ServiceRow[]
   readonly addresses: readonly FloatingAddressRecord[]
   readonly events: readonly PublicEvent[]
@@ -40,11 +43,14 @@ export interface StatusSnapshot extends Omit<CachedStatus, 'atMs'> {
 
 export class StatusSource {
   readonly #context: ApiContext
+  readonly #isBrief: boolean
   #cached: CachedStatus | undefined
   /** The read in progress. Requests that arrive in the meantime share it. */
   #reading: Promise<CachedStatus> | undefined
 
-  constructor(context: ApiContext) {
+  /** A brief status has no units except the instances of jobs. */
+  constructor(context: ApiContext, { isBrief = false } = {}) {
+    this.#isBrief = isBrief
     this.#context = context
   }
 
@@ -71,15 +77,19 @@ export class StatusSource {
   }
 
   async #read(view: MemberView, atMs: number): Promise<CachedStatus> {
-    const records = await readClusterWithFiles(this.#context)
-    const { events } = await readEvents(this.#context.store, eventsInStatus, {
-      at: records.revision,
-    })
-    const services = await readServiceRows(timeSlicedReader(this.#context), records.revision)
+    const store = timeSlicedReader(this.#context)
+    const { items } = await listAll(store, jobs.range, 'local', { keysOnly: true })
+    const jobNames = new Set(items.map(({ key }) => lastPartOf(key)))
+    const only = this.#isBrief ? (unit: string) => jobNames.has(jobNameOf(unit) ?? '') : undefined
+    const records = await readClusterWithFiles(this.#context, 'local', { only })
     const at = records.revision
-    const stored = await listRecords(this.#context.store, floatingAddresses, 'local', { at })
+    const placed =
+      only && (await listAll(store, placements.range, 'local', { at, keysOnly: true })).items
+    const { events } = await readEvents(this.#context.store, eventsInStatus, { at })
+    const services = await readServiceRows(store, at)
+    const stored = await listRecords(store, floatingAddresses, 'local', { at })
     const addresses = stored.map(({ value }) => value)
-    return { records, services, addresses, events: events.map(eventRow), view, atMs }
+    return { records, placed, services, addresses, events: events.map(eventRow), view, atMs }
   }
 
   #toSnapshot(status: CachedStatus): StatusSnapshot {

@@ -1,12 +1,11 @@
 /** The routes that list units, read a single unit, and explain why a unit is or is not on a machine. */
 import * as Type from 'typebox'
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { countsForMassLoss, hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { PlacementRecord, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { defaults } from '../../../core/records/settings.ts'
-import type { Obstacle } from '../../../core/placement/constraints/list.ts'
 import { Explainer } from '../../../core/placement/explain.ts'
 import type { UnitSpec } from '../../../core/units/types.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
@@ -17,6 +16,7 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { Explanation } from '../../leader/placement/explanation.ts'
 import {
   type Listing,
   type UnitResponse,
@@ -116,11 +116,27 @@ export async function explainUnit(
   permissions: Permissions,
   name: string,
 ): Promise<WhyResponse> {
-  const { records, listing } = await readVisible(context, permissions, name)
-  return explainPlacement(context, records, listing, name)
+  requireAccess(permissions, name)
+  // The leader's reasons may name any machine.
+  const asksLeader =
+    permissions.limits?.machines === undefined && (await readMemberView(context)).hasQuorum
+  const known =
+    asksLeader &&
+    (await context.askScheduler(name).catch((error: unknown) => {
+      if (!isJangadaError(error)) throw error
+    }))
+  const { records, listing } = await readVisible(context, permissions, known ? name : undefined)
+  const record = requireUnit(records.visible, name)
+  if (isTemplate(name)) throw templateCannotRunError(name)
+  return whyResponse(
+    records,
+    listing,
+    record,
+    known || (await explainLocally(context, records, name)),
+  )
 }
 
-/** Reads the records that the permissions cover. Rejects like `requireAccess` if they do not cover `unit`. */
+/** Reads the records that the permissions cover, of all units or of one. Rejects like `requireAccess` for that unit. */
 async function readVisible(
   context: ApiContext,
   permissions: Permissions,
@@ -128,7 +144,8 @@ async function readVisible(
 ): Promise<{ readonly records: VisibleRecords; readonly listing: Listing }> {
   if (unit !== '') requireAccess(permissions, unit)
   const view = await readMemberView(context)
-  const all = await readClusterWithFiles(context)
+  const only = unit === '' ? undefined : (name: string) => name === unit
+  const all = await readClusterWithFiles(context, 'local', { only })
   return {
     records: visibleTo(permissions, all),
     listing: { revision: all.revision, stale: stalenessOf(view) },
@@ -196,14 +213,11 @@ function unitFileRows(records: ClusterRecords): UnitFileRow[] {
   })
 }
 
-async function explainPlacement(
+async function explainLocally(
   { clock }: ApiContext,
-  { visible: records, all, redactOthers }: VisibleRecords,
-  listing: Listing,
+  { visible: records, all }: VisibleRecords,
   name: string,
-): Promise<WhyResponse> {
-  const record = requireUnit(records, name)
-  if (isTemplate(name)) throw templateCannotRunError(name)
+): Promise<Explanation> {
   const snapshot = await snapshotOf(all, clock)
   const unit = snapshot.units.find((each) => each.name === name)
   if (unit === undefined) {
@@ -213,7 +227,16 @@ async function explainPlacement(
   }
   const nameOf = (machine: string): string => records.machines.get(machine)?.name ?? machine
   const explainer = await new TimeSlices(clock).runToEnd(Explainer.fromSnapshotYielding(snapshot))
-  const reasons = explainer.why(unit, nameOf).filter(({ machine }) => records.machines.has(machine))
+  return explainer.why(unit, nameOf)
+}
+
+function whyResponse(
+  { visible: records, all, redactOthers }: VisibleRecords,
+  listing: Listing,
+  { name, desired, ended }: UnitRecord,
+  explanation: Explanation,
+): WhyResponse {
+  const reasons = explanation.filter(({ machine }) => records.machines.has(machine))
   const rows = unitRows(records, name)
   /** For the machine where the unit is placed, the state of the unit there. */
   const stateOn = (machine: string): string => {
@@ -221,19 +244,18 @@ async function explainPlacement(
     if (row === undefined) return ''
     return `: ${row.active} (${row.sub})${row.message === '' ? '' : `, ${row.message}`}`
   }
-  const { ended } = record
   const whyNotPlacedNote =
     ended === undefined
       ? describeReplacementDelay(name, all)
       : `; but it has ended (${ended.message}): jangada start ${name} runs it again`
   /** The scheduler's reason says only that the unit failed. The crash record adds the cause. */
   const failure = records.crashes.get(name)?.message ?? ''
-  const lastFailure = (obstacle: Obstacle | undefined): string =>
+  const lastFailure = (obstacle?: { readonly kind: string }): string =>
     obstacle?.kind === 'crashPause' || obstacle?.kind === 'startLimitHit' ? `: ${failure}` : ''
   return {
     ...listing,
     unit: name,
-    desired: record.desired,
+    desired,
     isPlaced: reasons.some(({ verdict }) => verdict === 'placed'),
     machines: reasons.map(({ machine, verdict, text, remedy, isTemporary, units, obstacle }) => {
       const { name: machineName, address } = records.machines.get(machine) as MachineRecord

@@ -19,6 +19,7 @@ import { type Compare, maxOperationsPerTransaction } from '../../../core/store/t
 import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
+import { listAll } from '../../cluster-state/follow.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import {
@@ -32,6 +33,7 @@ import { type MsUntilFenced, Fences } from './fence.ts'
 import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
 import { decisionChunks, writeChunks } from './plan-chunks.ts'
 import { PlacementEvents } from './events.ts'
+import type { Explanation } from './explanation.ts'
 import { PlanWrites } from './plan-writes.ts'
 import { ResourceRecords, type GuardedWrites } from './resource-records.ts'
 import { placementKeyOf } from '../../cluster-state/placement-keys.ts'
@@ -69,6 +71,8 @@ const capacityCheckMs = 2_000
 const nextPlanMsMax = 60_000
 /** How often to plan again while the move of a job instance is postponed. */
 const postponedCheckMs = 100
+/** The pauses before the attempts of `explain`. Plans never wait for it. */
+const explainPausesMs = [0, 5, 10, 20, 40, 80, 160]
 const eventTextMax = 1024
 /**
  * A plan ends after about this many decisions, and the next plan takes into account all changes that have arrived
@@ -123,6 +127,8 @@ export class PlacementController {
   #decisionLimit = decisionLimitMax
   /** Undefined before the first plan. */
   #unplaced: Plan['unplaced'] | undefined
+  /** The `#revisions` that the scheduler reflects. Undefined while it plans, or assumes the results of a plan. */
+  #settledAt: string | undefined
   #afterPlan: readonly (() => void)[] = []
   #mayMoveInstance: MayMoveInstance = () => true
   readonly #rateLimiter: ReplacementRateLimiter
@@ -211,8 +217,36 @@ export class PlacementController {
     return this.#updater.placementsOnOtherMachines(unit, machine)
   }
 
+  /**
+   * The scheduler's reasons, after all earlier writes to the unit and to machines. Null if the scheduler stays busy, or
+   * does not know the unit.
+   */
+  async explain(unit: string): Promise<Explanation | null> {
+    const { store, clock } = this.#context
+    const own = await store.range({ key: this.#units.kind.prefix + unit }, 'local')
+    const listed = await listAll(store, machines.range, 'local', { keysOnly: true })
+    for (const pauseMs of explainPausesMs) {
+      await sleep(clock, pauseMs, this.#leaderTerm.signal)
+      const isCurrent =
+        this.#settledAt === this.#revisions &&
+        own.items.every(({ modRevision }) => modRevision <= (this.#units.revision ?? 0)) &&
+        listed.items.every(({ modRevision }) => modRevision <= (this.#machines.revision ?? 0))
+      if (isCurrent)
+        return (
+          this.#updater.scheduler.why(unit, (id) => this.#machines.get(id)?.value.name ?? id) ??
+          null
+        )
+    }
+    return null
+  }
+
+  get #revisions(): string {
+    return this.#views.map(({ revision }) => revision).join()
+  }
+
   async #run(): Promise<void> {
     if (!this.hasRecords) return
+    this.#settledAt = undefined
     try {
       await this.#planOnce()
       this.#isStuckReported = false
@@ -426,6 +460,7 @@ export class PlacementController {
     })
     const { unplaced, waitsForCapacity } = plan
     this.#unplaced = unplaced
+    if (plan.decisions.length === 0) this.#settledAt = this.#revisions
     metrics.observe('jangada_placement_plan_duration_seconds', clock.monotonicMs() - startedMs)
     yield* updater.recordDecisions(plan.decisions)
     yield* this.#verify(plan.decisions, wallMs)

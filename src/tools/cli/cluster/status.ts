@@ -45,7 +45,7 @@ export const status = defineCommand({
   handler: async (args) => {
     const { environment, units, lines } = args
     if (units.length > 0) return printUnitStatus(args, units, lines)
-    const report = await readStatus(openNode(args))
+    const report = await readStatus(openNode(args), !args.json)
     printResult(args, report, clusterLines(report, environment.wallMs()))
   },
 })
@@ -57,9 +57,9 @@ type Report = StatusReport<PublicUnitRow & Partial<UnitRow>>
  * On a restricted worker (a machine that is not allowed to become a voter), even root needs a token for `/v1/status`.
  * Without one, this function reads the public status instead.
  */
-async function readStatus(node: NodeClient): Promise<Report> {
+async function readStatus(node: NodeClient, brief: boolean): Promise<Report> {
   try {
-    return await node.getStatus()
+    return await node.getStatus({ brief })
   } catch (error) {
     if (!isJangadaError(error, 'JGD_UNAUTHENTICATED')) throw error
     const report = await node.getPublicStatus()

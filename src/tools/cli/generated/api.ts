@@ -3782,6 +3782,8 @@ export interface ServicesResponse {
     }
     /** Only with `units=true`. */
     units?: readonly ServiceUnit[]
+    /** `brief=true` has left out some units. */
+    hasMoreUnits?: true
   }[]
 }
 
@@ -5030,6 +5032,8 @@ export abstract class Operations {
     query?: Loose<{
       /** Leaves out what the scope `monitor` does not see. */
       redact?: boolean
+      /** `units` may leave out all but the instances of jobs. */
+      brief?: boolean
     }>,
   ): Promise<StatusReport | PublicStatusReport> {
     return this.requestJson({ method: 'GET', path: `/v1/status`, query })
@@ -5361,6 +5365,8 @@ export abstract class Operations {
       project?: string
       /** Also list the units of each service. This reads all units. */
       units?: boolean
+      /** In a large cluster, list only a few units of each revision. */
+      brief?: boolean
     }>,
   ): Promise<ServicesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/services`, query })

@@ -24,10 +24,15 @@ const phaseColours: Readonly<Partial<Record<Service['phase'], Colour>>> = {
   stopped: 'dim',
 }
 
-/** `n1,n2,n3,+7` */
-function listText(all: readonly string[]): string {
-  const items = [...new Set(all)].toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const more = items.length > itemsMax ? [`+${items.length - itemsMax}`] : []
+let collator: Intl.Collator | undefined
+
+/** `n1,n2,n3,+7`, or `n1,n2,n3,...` if `all` comes from only some of the units. */
+function listText(all: readonly string[], isPartial = false): string {
+  const items = [...new Set(all)].toSorted((a, b) =>
+    (collator ??= new Intl.Collator('en', { numeric: true })).compare(a, b),
+  )
+  const rest = items.length > itemsMax ? [`+${items.length - itemsMax}`] : []
+  const more = isPartial ? ['...'] : rest
   return [...items.slice(0, itemsMax), ...more].join(',')
 }
 
@@ -50,11 +55,19 @@ const serviceColumns: readonly Column<Service>[] = [
   { name: 'revision', cell: (row) => listText(launchedUnits(row).map(revisionText)) },
   {
     name: 'machines',
-    cell: (row) => listText(launchedUnits(row).flatMap(({ machineName }) => machineName ?? [])),
+    cell: (row) =>
+      listText(
+        launchedUnits(row).flatMap(({ machineName }) => machineName ?? []),
+        row.hasMoreUnits,
+      ),
   },
   {
     name: 'addresses',
-    cell: ({ units = [] }) => listText(units.flatMap(({ addresses }) => addresses)),
+    cell: ({ units = [], hasMoreUnits }) =>
+      listText(
+        units.flatMap(({ addresses }) => addresses),
+        hasMoreUnits,
+      ),
   },
   {
     name: 'reason',
@@ -117,7 +130,8 @@ export const ps = defineCommand({
       ),
   handler: async (args) => {
     const { environment, names, all = false } = args
-    const response = await openNode(args).listServices({ units: true })
+    const brief = names.length === 0 && !args.json
+    const response = await openNode(args).listServices({ units: true, brief })
     const services =
       names.length > 0
         ? chooseServices(response.services, names)

@@ -1,4 +1,7 @@
 import t from 'tap'
+import { units } from '../../../../src/core/records/keyspace.ts'
+import { readUnit } from '../../../../src/node/cluster-state/units.ts'
+import { judge } from '../dashboard/sample-shop.ts'
 import { ids, machine, makeNode, placement, putUnitState, unitFile } from '../fixture.ts'
 import { newTokenOptions } from '../jobs/fixture.ts'
 import { rollOut } from '../rollouts.ts'
@@ -49,4 +52,32 @@ t.test('a unit has addresses only while it serves, and not for a monitor token',
   t.same(unhealthy.addresses, [])
   const monitor = await newTokenOptions(node, { scope: 'monitor' })
   t.notMatch((await node.ask('GET', path, undefined, monitor)).text, ':801')
+})
+
+t.test('brief responses leave out units, but no revision and no count', async (t) => {
+  const node = await makeNode()
+  node.store.put(machine(ids.n2, 'n2'))
+  for (const [image, from, to] of [
+    ['old', 1, 2000],
+    ['new', 999, 999],
+  ] as const) {
+    await node.ask('PUT', '/v1/units/web@.service', { file: unitFile(image), replace: true })
+    const { file: _file, ...template } = (await readUnit(node.store, 'web@.service'))!.value
+    for (let at = from; at <= to; at += 1) {
+      const name = `web@${at}.service`
+      node.store.put(
+        units.put({ ...template, name, desired: 'launched' }, name),
+        placement(name, ids.n2),
+      )
+    }
+  }
+  await judge(node, 'web@.service', 2000)
+  const [web] = (await node.ask('GET', '/v1/services?units=true&brief=true')).value.services
+  t.has(web, { hasMoreUnits: true, units: [1, 1, 1, 2].map((revision) => ({ revision })) })
+  t.equal(web.units.length, 4)
+  const full = (await node.ask('GET', '/v1/status')).value
+  t.same((await node.ask('GET', '/v1/status?brief=true')).value, { ...full, units: [] })
+  const limits = await newTokenOptions(node, { scope: 'read', units: ['db*'] })
+  const limited = await node.ask('GET', '/v1/status?brief=true', undefined, limits)
+  t.has(limited.value.machines, [{ units: 0 }], 'a limited token counts only its own units')
 })

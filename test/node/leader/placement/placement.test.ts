@@ -3,6 +3,7 @@
  * may end.
  */
 import t, { type Test } from 'tap'
+import { JangadaError } from '../../../../src/base/errors.ts'
 import { term } from '../../../../src/base/ids.ts'
 import { placements, units } from '../../../../src/core/records/keyspace.ts'
 import type { UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
@@ -14,9 +15,19 @@ import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import type { MayMoveInstance } from '../../../../src/node/leader/placement/instance-moves.ts'
 import { eventBudget } from '../../../../src/node/leader/placement/events.ts'
 import { PlacementController } from '../../../../src/node/leader/placement/placement.ts'
+import { checkExplanation } from '../../../../src/node/leader/placement/explanation.ts'
 import type { MemberStore } from '../../../../src/node/replica/store/member-store.ts'
 import { LocalStore } from '../../../support/local-store.ts'
-import { clock, entropy, ids, machine, placement, silentLog, unitFile } from '../../api/fixture.ts'
+import {
+  clock,
+  entropy,
+  ids,
+  machine,
+  makeNode,
+  placement,
+  silentLog,
+  unitFile,
+} from '../../api/fixture.ts'
 
 const file = unitFile('busybox sleep 60')
 const unit = (name: string, changes: Partial<UnitRecord> = {}): Operation =>
@@ -44,7 +55,7 @@ function startController(
   t: Test,
   store: LocalStore,
   { tinySlices, mayMove }: { readonly tinySlices: boolean; readonly mayMove?: MayMoveInstance },
-): Leader {
+): Leader & { readonly controller: PlacementController } {
   const leader: Leader = {
     leaderTerm: new AbortController(),
     nowMs: 0,
@@ -78,8 +89,9 @@ function startController(
   const { signal } = leader.leaderTerm
   t.teardown(() => leader.leaderTerm.abort())
   const leaderTerm = { term: term(1), electedMs: 0, signal }
-  new PlacementController(context, leaderTerm, () => 0).start(undefined, mayMove)
-  return leader
+  const controller = new PlacementController(context, leaderTerm, () => 0)
+  controller.start(undefined, mayMove)
+  return Object.assign(leader, { controller })
 }
 
 async function keysOf(store: LocalStore): Promise<readonly string[]> {
@@ -319,4 +331,36 @@ t.test('a global unit waits only on the machine with the postponed move', async 
     placements.key(ids.n2, 'web.service'),
     placements.key(ids.n3, 'agent.service'),
   ])
+})
+
+t.test('the leader explains a unit as the records do, including the latest write', async (t) => {
+  let isLeaderAsked = true
+  const node = await makeNode({
+    askScheduler: async (name) => {
+      if (!isLeaderAsked) throw new JangadaError('JGD_UNREACHABLE', 'the leader does not answer')
+      const reasons = await controller.explain(name)
+      t.ok(reasons, 'the leader answers')
+      return checkExplanation(JSON.parse(JSON.stringify(reasons)))
+    },
+  })
+  const why = async () => (await node.ask('GET', '/v1/units/web.service/why')).value.machines
+  node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'), machine(ids.n3, 'n3'))
+  node.store.put(
+    unit('db.service'),
+    placement('db.service', ids.n1),
+    placement('web.service', ids.n2),
+    unit('web.service', {
+      file: unitFile('busybox true', '[X-Fleet]\nConflicts=db.service'),
+      hash: 'conflicts',
+    }),
+  )
+  const { controller }: { controller: PlacementController } = startController(t, node.store, {
+    tinySlices: true,
+  })
+  await until(async () => (await controller.explain('web.service')) !== null)
+  node.store.put(machine(ids.n3, 'n3', { status: 'lost' }))
+  const fromLeader = await why()
+  t.match(fromLeader, [{ reason: /db.service/ }, { verdict: 'placed' }, { reason: /lost/ }])
+  isLeaderAsked = false
+  t.same(await why(), fromLeader)
 })
