@@ -71,7 +71,7 @@ const leaderLoss = defineBenchmark({
 })
 
 const stability = defineBenchmark({
-  sizes: { seconds: { full: 600, smoke: 2 }, idleSeconds: { full: 15, smoke: 1 } },
+  sizes: { minutes: { full: 10, smoke: 0.05 }, idleSeconds: { full: 15, smoke: 1 } },
   async run(options, progress) {
     const { benchStability } = await import('./stability.ts')
     return resultFromFigures(await benchStability(options, progress))

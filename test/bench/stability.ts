@@ -1,9 +1,9 @@
 /**
- * Counts elections and measures writes on three nodes while other processes with the same nice level use all
+ * Counts elections and measures writes on three nodes while other processes with the same priority use all
  * processors. Each new term counts as an election. Pre-votes are counted too, from the nodes' logs.
  *
- * The load runs inside the hosts, because a nice level applies only among the processes of one control group,
- * and each host has its own.
+ * Each busy process is a service beside the node's, with the node's weight and nice level. In the root control
+ * group of its host, its nice level would count against all of `system.slice`, and leave 2 to 4 % for the node.
  */
 import { performance } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -15,8 +15,8 @@ import { openHttp } from './consensus/http-connection.ts'
 import { type Figure, quantile } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** For each of the three hosts, the number of processes that each use a whole processor. */
-const busyProcesses = [2, 1, 1]
+/** The host of each busy process. */
+const busyHosts = ['n1', 'n1', 'n2', 'n3']
 const checkEveryMs = 1000
 const writeEveryMs = 100
 /** The pause after all three nodes have become voters, so that joining does not affect the figures. */
@@ -36,7 +36,7 @@ interface LoadFigures {
 }
 
 export function benchStability(
-  { seconds, idleSeconds }: { readonly seconds: number; readonly idleSeconds: number },
+  { minutes, idleSeconds }: { readonly minutes: number; readonly idleSeconds: number },
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
@@ -44,44 +44,24 @@ export function benchStability(
     await waitForStatus(rack, first, 'three voters', (status) => votersOf(status).length === 3)
     await pause(settleMs)
     const idle = await measureLoad(rack, 'without other load', idleSeconds * 1000, progress)
-    const nice = await niceOfNodes(rack)
-    progress(`stress-ng --cpu ${busyProcesses.join(' + ')} at nice ${nice}, for ${seconds} s`)
+    const seconds = Math.ceil(minutes * 60)
+    progress(`stress-ng on ${busyHosts.join(', ')}, for ${seconds} s`)
     const [busy] = await Promise.all([
       measureLoad(rack, 'under full load', seconds * 1000, progress),
-      ...rack.spec.hosts.map(({ name }, at) =>
-        runStress(rack, name, busyProcesses[at] ?? 0, nice, seconds),
-      ),
+      ...busyHosts.map((host) => runStress(rack, host, seconds)),
     ])
     return [...figuresOf(idle), ...figuresOf(busy)]
   })
 }
 
 /** Resolves when the load has ended. Rejects with JGD_RACK. */
-async function runStress(
-  rack: Rack,
-  host: string,
-  cpus: number,
-  nice: number,
-  seconds: number,
-): Promise<void> {
-  const stress = ['stress-ng', '--cpu', String(cpus), '--timeout', `${seconds}s`]
-  const timeoutMs = seconds * 1000 + 30_000
-  await rack.sh(host, ['nice', '-n', String(nice), ...stress], { timeoutMs })
-}
-
-/** The nice level of all nodes. */
-async function niceOfNodes(rack: Rack): Promise<number> {
-  const levels = await Promise.all(
-    rack.spec.hosts.map(async ({ name }) => {
-      const pid = await rack.servicePid(name, nodeService)
-      return Number(await rack.sh(name, ['ps', '-o', 'ni=', '-p', String(pid)]))
-    }),
-  )
-  const [level = NaN] = levels
-  if (!levels.every((other) => other === level)) {
-    throw new Error(`the nodes run at several nice levels: ${levels.join(', ')}`)
-  }
-  return level
+async function runStress(rack: Rack, host: string, seconds: number): Promise<void> {
+  const pid = await rack.servicePid(host, nodeService)
+  const nice = Number(await rack.sh(host, ['ps', '-o', 'ni=', '-p', String(pid)]))
+  const weight = await rack.sh(host, ['systemctl', 'show', '--property=CPUWeight', nodeService])
+  const service = ['systemd-run', '--wait', `--nice=${nice}`, `--property=${weight.trim()}`]
+  const stress = ['stress-ng', '--cpu', '1', '--timeout', `${seconds}s`]
+  await rack.sh(host, [...service, ...stress], { timeoutMs: seconds * 1000 + 30_000 })
 }
 
 async function measureLoad(
