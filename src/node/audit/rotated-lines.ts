@@ -38,15 +38,12 @@ export interface RotatedLinesOptions {
   readonly bytesMax: number
 }
 
-interface WaitingLine {
-  readonly line: string
-  readonly done: () => void
-}
-
 export class RotatedLines {
   readonly #options: RotatedLinesOptions
   readonly #writing = new CoalescedTask(() => this.#writeWaiting())
-  #waiting: WaitingLine[] = []
+  readonly #waiting: string[] = []
+  /** The waiting lines share one promise and one time limit. Undefined while no line waits. */
+  #batch: (PromiseWithResolvers<void> & { readonly timer: Timer }) | undefined
   /** True after the first `append`. Until then, `close` does nothing, so that an unused log creates no files. */
   #isUsed = false
   #current: { readonly file: DiskFile; size: number } | undefined
@@ -65,23 +62,23 @@ export class RotatedLines {
       this.#lostLines += 1
       return Promise.resolve()
     }
-    return new Promise((resolve) => {
-      const timer = this.#options.clock.after(appendTimeoutMs, resolve)
-      const done = (): void => {
-        timer.cancel()
-        resolve()
-      }
-      this.#waiting.push({ line, done })
-      this.#writing.request()
-    })
+    this.#waiting.push(line)
+    if (this.#batch === undefined) {
+      const { clock } = this.#options
+      const written = Promise.withResolvers<void>()
+      this.#batch = { ...written, timer: clock.after(appendTimeoutMs, written.resolve) }
+      // Writes to the store commit together, so more lines follow in this turn.
+      clock.atEndOfLoopTurn(() => this.#writing.request())
+    }
+    return this.#batch.promise
   }
 
   async #writeWaiting(): Promise<void> {
-    const batch = this.#waiting
-    this.#waiting = []
-    if (batch.length === 0) return
+    const [batch, lines] = [this.#batch, this.#waiting.splice(0)]
+    this.#batch = undefined
+    if (batch === undefined) return
     try {
-      await this.#write(utf8(batch.map(({ line }) => `${line}\n`).join('')))
+      await this.#write(utf8(`${lines.join('\n')}\n`))
       if (this.#lostLines > 0) {
         this.#options.log.warn('the audit log works again', { lostLines: this.#lostLines })
         this.#lostLines = 0
@@ -91,10 +88,11 @@ export class RotatedLines {
       if (this.#lostLines === 0) {
         this.#options.log.error('cannot write the audit log', { cause: describeError(error) })
       }
-      this.#lostLines += batch.length
+      this.#lostLines += lines.length
       await this.#abandonFile()
     } finally {
-      for (const { done } of batch) done()
+      batch.timer.cancel()
+      batch.resolve()
     }
   }
 
@@ -174,6 +172,7 @@ export class RotatedLines {
 
   /** Yields all lines in groups, the newest group and the newest line first. */
   async *newestFirst(): AsyncGenerator<readonly string[]> {
+    await this.#batch?.promise
     const { disk, directory } = this.#options
     for (const name of (await this.#list()).toReversed()) {
       const file = await disk.open(`${directory}/${name}`, { create: false }).catch(() => undefined)
