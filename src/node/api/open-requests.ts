@@ -4,6 +4,7 @@
  * has forwarded.
  */
 import { type Clock, sleep } from '../../ports/clock.ts'
+import { LazyDisconnect } from '../../base/concurrency/lazy-disconnect.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { isRefusal } from './errors.ts'
 import {
@@ -67,7 +68,6 @@ export class OpenRequests {
     permissions: ClientPermissions,
   ): unknown {
     const open = { client: request.client, permissions, route, revoked: new AbortController() }
-    const { signal } = open.revoked
     const upload = asByteStream(request.body)
     // `...request` would miss these fields, because fastify defines them in the prototype.
     const { method, url, params, query, headers, caller } = request
@@ -78,8 +78,8 @@ export class OpenRequests {
       query,
       headers,
       caller,
-      client: clientWith(request.client, signal),
-      body: upload === undefined ? request.body : untilAborted(upload, signal),
+      client: clientWith(open),
+      body: upload === undefined ? request.body : untilAborted(upload, open.revoked.signal),
     }
     const respond = (): unknown => route.handler(guarded, this.#replyOf(open, reply))
     if (upload === undefined) return respond()
@@ -176,22 +176,11 @@ const changedPermissionsError = (): JangadaError =>
 const credentialsOf = ({ client: { bearer, user }, route }: OpenRequest): string =>
   [bearer, user?.name, user?.keyHash, route.access, route.allowsLimitedTokens].join(' ')
 
-/**
- * Copies the client, with a `disconnectSignal` that also aborts when `signal` does. That field is a getter, because
- * most handlers never read it.
- */
-function clientWith(client: ApiClient, signal: AbortSignal): ApiClient {
+/** Copies the client, with a `disconnectSignal` that also aborts when its access is revoked. */
+function clientWith({ client, revoked }: OpenRequest): ApiClient {
   const { listener, address, localAddress, bearer, user } = client
-  return {
-    listener,
-    address,
-    localAddress,
-    ...(bearer !== undefined && { bearer }),
-    ...(user !== undefined && { user }),
-    get disconnectSignal() {
-      return AbortSignal.any([client.disconnectSignal, signal])
-    },
-  }
+  const base = new LazyDisconnect(() => AbortSignal.any([client.disconnectSignal, revoked.signal]))
+  return Object.assign(base, { listener, address, localAddress, bearer, user })
 }
 
 /**

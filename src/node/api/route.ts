@@ -27,12 +27,12 @@ export interface ApiClient {
   /** The local address of the connection. It identifies the network interface that the client connected to. */
   readonly localAddress: string
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
-  readonly bearer?: string
+  readonly bearer?: string | undefined
   /**
    * The user in the client certificate. The client has proved that it holds the certificate's
    * private key. The API checks that the user's record lists the key.
    */
-  readonly user?: { readonly name: string; readonly keyHash: string }
+  readonly user?: { readonly name: string; readonly keyHash: string } | undefined
   /**
    * The machine in the client certificate. The API still checks that the machine's admission record
    * lists the key.

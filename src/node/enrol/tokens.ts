@@ -218,7 +218,7 @@ async function lookUpBearer(
   const { store, clock } = context
   const verifiedRecord = verifiedTokens.get(store)?.get(bearer)
   if (verifiedRecord !== undefined) {
-    const { items } = await store.range({ key: verifiedRecord.key }, 'local')
+    const { items } = await store.range({ key: verifiedRecord.key, keysOnly: true }, 'local')
     if (items[0]?.modRevision === verifiedRecord.modRevision) {
       return { record: verifiedRecord.value, secretMatches: true, nowMs: clock.wallMs() }
     }

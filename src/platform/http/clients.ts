@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import { LazyDisconnect } from '../../base/concurrency/lazy-disconnect.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ApiClient, ApiListener } from '../../node/api/route.ts'
 import { keyHashOf, userNameOf } from '../crypto/certificates.ts'
@@ -46,20 +47,15 @@ export class HttpClients {
 
   readonly clientOf = ({ raw }: FastifyRequest, reply: FastifyReply): ApiClient => {
     const { socket, headers } = raw
-    const signalOf = (): AbortSignal => this.#signalOf(reply.raw)
-    const bearer = tokenOf(headers.authorization ?? '')
-    return {
+    return Object.assign(new LazyDisconnect(() => this.#signalOf(reply.raw)), {
       listener: this.#listener,
       address: plainAddress(socket.remoteAddress),
       localAddress: plainAddress(socket.localAddress),
-      ...(bearer === undefined ? {} : { bearer }),
-      ...peerOf(socket, this.#identity()),
-      get disconnectSignal() {
-        return signalOf()
-      },
+      bearer: tokenOf(headers.authorization ?? ''),
       resetConnection: () => socket.resetAndDestroy(),
       markAuthenticated: () => this.#markAuthenticated(socket),
-    }
+      ...peerOf(socket, this.#identity()),
+    })
   }
 
   /**

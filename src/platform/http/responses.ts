@@ -140,16 +140,12 @@ export class HttpResponses {
       response.bufferedBytes = Math.max(0, response.bufferedBytes - length)
     })
     this.#responses.add(response)
-    raw.once('close', () => {
-      this.#responses.delete(response)
-      if (this.#responses.size > 0) return
-      clearInterval(this.#timer)
-      this.#timer = undefined
-    })
-    this.#timer ??= setInterval(() => this.#check(), this.#limits.checkEveryMs).unref()
+    raw.once('close', () => this.#responses.delete(response))
+    this.#timer ??= setTimeout(() => this.#check(), this.#limits.checkEveryMs).unref()
   }
 
   #check(): void {
+    this.#timer = this.#responses.size > 0 ? this.#timer?.refresh() : undefined
     const nowMs = performance.now()
     for (const response of this.#responses) {
       const isStalled = nowMs - response.progressMs >= response.stalledMs

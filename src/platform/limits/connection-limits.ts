@@ -128,7 +128,7 @@ export class LimitedConnections {
 
   setAuthenticated(connection: LimitedConnection): void {
     const state = this.#connections.get(connection)
-    if (state === undefined) return
+    if (state === undefined || state.isAuthenticated) return
     this.#count(connection, state, -1)
     state.isAuthenticated = true
     this.#count(connection, state, 1)
