@@ -65,7 +65,7 @@ import {
   openListener,
 } from '../platform/http/server.ts'
 import { EarlyOptimization } from '../platform/runtime/early-optimization.ts'
-import { MemorySaver } from '../platform/runtime/memory-saver.ts'
+import { enableMallocTrim, MemorySaver } from '../platform/runtime/memory-saver.ts'
 import { watchLoopDelay } from '../platform/runtime/loop-delay.ts'
 import { openMetrics, type MetricsRegistry } from '../platform/metrics.ts'
 import { type TlsStreams, tlsStreams } from '../platform/tls/streams.ts'
@@ -466,6 +466,7 @@ export class RunningNode {
       enableChainLimits(this.#config.stateDirectory)
       cacheNetworkInterfaces(this.#config.stateDirectory)
       this.#socketCalls = loadSocketCalls(this.#config.stateDirectory)
+      enableMallocTrim(this.#config.stateDirectory)
     } catch (error) {
       this.#log.warn(
         'cannot limit the cost of TLS handshakes, or watch the network interfaces; is the state directory mounted noexec?',

@@ -4,19 +4,42 @@
  * garbage and empty pages.
  */
 import { setFlagsFromString } from 'node:v8'
+import { loadKoffi } from '../koffi.ts'
+
+/** A trim takes up to 3 ms. */
+const updatesPerTrim = 15
+/**
+ * V8 drops the code of a function that has not run during six major collections, but an idle node has only two or three
+ * after its start. So two are enough during this time. Later, a busy node would compile the same functions repeatedly.
+ */
+const startupUpdates = 45
+
+let trimMalloc = (_keptBytes: number): void => undefined
+
+/**
+ * V8's compilers and collectors free megabytes, which glibc keeps until it is asked to return them. Writes a temporary
+ * file to `codeDirectory`, and throws if that is mounted noexec.
+ */
+export function enableMallocTrim(codeDirectory: string): void {
+  trimMalloc = loadKoffi(codeDirectory).load(null).func('int malloc_trim(size_t)')
+}
 
 export class MemorySaver {
   readonly #setFlag: (flag: string) => void
-  #isOn = false
+  #flags = '--no-memory-saver-mode --bytecode-old-age=6'
+  #updates = 0
 
   constructor(setFlag: (flag: string) => void = setFlagsFromString) {
     this.#setFlag = setFlag
   }
 
-  /** The saver is off on a Raft member, because more frequent garbage collections would delay Raft's messages. */
+  /** Call this once a second. The saver is off on a Raft member, because its pauses would delay Raft's messages. */
   update({ isMember }: { readonly isMember: boolean }): void {
-    if (this.#isOn === !isMember) return
-    this.#isOn = !isMember
-    this.#setFlag(this.#isOn ? '--memory-saver-mode' : '--no-memory-saver-mode')
+    this.#updates += 1
+    if (!isMember && this.#updates % updatesPerTrim === 0) trimMalloc(0)
+    const age = isMember || this.#updates > startupUpdates ? 6 : 2
+    const flags = `--${isMember ? 'no-' : ''}memory-saver-mode --bytecode-old-age=${age}`
+    if (flags !== this.#flags) this.#setFlag(flags)
+    this.#flags = flags
   }
 }
