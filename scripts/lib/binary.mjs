@@ -53,7 +53,7 @@ const warmUpCommands = {
   main: {
     // Most functions that this command calls are needed by every command.
     'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
-    // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with
+    // This command loads the modules of a node, and with "=" also yargs. Other commands would start more slowly with
     // its larger cache.
     'daemon.cache': ['daemon', '--state-dir=/dev/null'],
   },

@@ -19,6 +19,8 @@ const stubbedPackages = [
   '@fastify/fast-json-stringify-compiler',
   '@opentelemetry/api',
   'light-my-request',
+  // fastify uses it only for plugins that ask for a version.
+  'semver',
   // acme-client uses these only for its old interface, and its axios for forms, redirects and proxies.
   'node-forge',
   'form-data',

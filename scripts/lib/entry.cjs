@@ -33,5 +33,6 @@ const quickCommands = 'QUICK_COMMANDS'.split(',')
 
 const [, , command] = process.argv
 if (process.argv.length === 3 && command === '--version') process.stdout.write('JANGADA_VERSION\n')
+else if (command === 'daemon') loadBundle('main', 'daemon')
 else if (quickCommands.includes(command)) loadBundle('quick')
-else loadBundle('main', command === 'daemon' ? 'daemon' : 'main')
+else loadBundle('main')

@@ -33,7 +33,6 @@ import {
   publicKeyOf,
   userOrganizationalUnit,
 } from './certificates.ts'
-import { writeCsr } from './csr.ts'
 import { sealTo, unsealWith } from './sealing.ts'
 import { readServerCertificate } from './server-certificate.ts'
 
@@ -56,7 +55,7 @@ export function nodeCrypto(): Crypto {
     },
     importKey: async (privateKeyPem) => importKey(privateKeyPem),
     createCaCertificate,
-    createCsr: async (key, name) => writeCsr(key, name),
+    createCsr: async (key, name) => (await import('./csr.ts')).writeCsr(key, name),
     readCsr,
     issueCertificate,
     issueUserCertificate,
