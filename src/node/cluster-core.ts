@@ -440,20 +440,11 @@ export class ClusterCore {
     void this.#ownAddress.run(signal)
     this.alerting.start()
     void this.#createDiscovery().run(signal)
-    void parseUnitFilesAhead({
-      store: () => this.#replica.store,
-      clock,
-      log,
-      signal,
-    })
-    void searchRecoveredCluster(this.#secondClusterContext(), signal)
-    void leaveWhenRemoved({
-      localStore: () => this.#replica.store,
-      otherMembers: this.#remoteStore,
-      clock,
-      log,
-      signal,
-      onRemoved: () => this.#replica.remove(),
+    void this.#replica.started.then(() => {
+      const [localStore, onRemoved] = [() => this.#replica.store, () => this.#replica.remove()]
+      void parseUnitFilesAhead({ ...shared, store: localStore })
+      void searchRecoveredCluster(this.#secondClusterContext(), signal)
+      void leaveWhenRemoved({ ...shared, localStore, otherMembers: this.#remoteStore, onRemoved })
     })
   }
 
@@ -671,23 +662,10 @@ export class ClusterCore {
   }
 
   #createDiscovery(): Discovery {
-    const {
-      broadcasts,
-      listen,
-      clusterId,
-      machineId: ownMachineId,
-      clock,
-      entropy,
-      log,
-    } = this.#options
+    const { listen, clock } = this.#options
     return new Discovery({
-      broadcasts,
+      ...this.#options,
       port: listen.port,
-      clusterId,
-      machineId: ownMachineId,
-      clock,
-      entropy,
-      log,
       isMember: () => this.#replica.store !== undefined,
       msWithoutContact: () => clock.monotonicMs() - this.#leaderAnsweredMs,
       connect: (host) => this.connect(host),

@@ -50,6 +50,7 @@ import type { ProgramManager } from '../../src/ports/host/program.ts'
 import type { ResultDirectories } from '../../src/ports/files/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/files/secret-files.ts'
 import type { Syslog } from '../../src/ports/network/syslog.ts'
+import { untilTickMs } from '../../src/ports/clock.ts'
 import type { SimulatedClock } from './ports/clock.ts'
 import type { MachineSpec } from './machine.ts'
 import type { SimulatedSystem } from './ports/running-system.ts'
@@ -433,7 +434,7 @@ export class SimulatedProcess {
    * this member and of the other members. A delay is 0 unless a test sets it.
    */
   #updateLoopDelay(core: ClusterCore): void {
-    this.clock.after(loopDelayIntervalMs, () => {
+    this.clock.after(untilTickMs(this.clock, loopDelayIntervalMs), () => {
       core.setLoopDelay(this.#options.loopDelayMs())
       this.#updateLoopDelay(core)
     })

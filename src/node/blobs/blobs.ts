@@ -17,7 +17,7 @@ import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import type { JobPackRecord, JobSpec } from '../../core/records/schemas/job.ts'
 import { jobPacks, jobs, projects, schedules } from '../../core/records/keyspace.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
@@ -210,7 +210,7 @@ export class Blobs {
   async run(): Promise<void> {
     const { clock, log, signal } = this.#options
     while (!signal.aborted) {
-      await sleep(clock, checkEveryMs, signal)
+      await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
       try {
         if (!signal.aborted) await this.#check()
       } catch (error) {

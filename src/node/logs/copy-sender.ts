@@ -12,7 +12,7 @@ import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../base/logs/output-lines.ts'
-import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
+import { type Clock, sleep, type Timer, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { CallStream } from '../wire/calls.ts'
 import { encodeCopy, sizeOfCopy } from './copy-store.ts'
@@ -108,7 +108,7 @@ export class CopySender {
     runs.watch(() => this.#trackNewRuns(), signal)
     this.#trackNewRuns()
     while (!signal.aborted) {
-      const nextRound = sleep(clock, roundMs, signal)
+      const nextRound = sleep(clock, untilTickMs(clock, roundMs), signal)
       onRound()
       this.#forgetRemovedRuns()
       if (this.#tracked.size > 0 && candidates().length > 0) await this.#copyNewLines()

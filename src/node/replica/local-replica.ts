@@ -95,6 +95,9 @@ export class LocalReplica {
   /** All members with a lower id have been removed (`leader/voters/second-cluster.ts`). */
   #oldestMember = 0
   readonly #closing = new AbortController()
+  readonly #firstStart = Promise.withResolvers<void>()
+  /** Resolves when this process first runs a member. On most workers, it never does. */
+  readonly started = this.#firstStart.promise
 
   constructor(options: LocalReplicaOptions) {
     this.#options = options
@@ -341,6 +344,7 @@ export class LocalReplica {
     this.#claim.end()
     log.info('this machine is a member', { member: id, index: store.appliedIndex })
     member.start()
+    this.#firstStart.resolve()
   }
 
   /**

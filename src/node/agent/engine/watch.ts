@@ -6,7 +6,7 @@
 import type { MachineId } from '../../../base/ids.ts'
 import { describeError } from '../../../base/errors.ts'
 import { postStartSuffix, unitContainerLabel } from '../../../core/reconcile/labels.ts'
-import { sleep, type Clock } from '../../../ports/clock.ts'
+import { sleep, type Clock, untilTickMs } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { ReconcileCause } from '../agent-metrics.ts'
@@ -126,7 +126,7 @@ export class EngineWatch {
 
   async #resync(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await sleep(this.#options.clock, resyncEveryMs, signal)
+      await sleep(this.#options.clock, untilTickMs(this.#options.clock, resyncEveryMs), signal)
       if (!signal.aborted && this.#containers !== undefined) await this.refresh('clock')
     }
   }

@@ -4,7 +4,7 @@ import { utf8 } from '../../../base/encoding/bytes.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError } from '../../../base/errors.ts'
 import { devicesMax } from '../../../core/records/schemas/machine.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type Clock, sleep, untilTickMs } from '../../../ports/clock.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 
@@ -52,7 +52,7 @@ export class MachineDevices {
     let hasChanged = false
     await this.firstRead
     while (this.#lastRead !== undefined) {
-      await sleep(clock, checkEveryMs, signal)
+      await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
       if (signal.aborted) return
       const before = this.reported
       await this.#read()
