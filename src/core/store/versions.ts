@@ -70,6 +70,8 @@ const sweptPerCommit = 64
 const sweptPerScan = 10_000
 /** One read of the history examines no more than about this many changes. */
 const maxChangesRead = 1024
+/** Before that, it examines at most this many versions of its keys. */
+const maxVersionsSearched = 2048
 /** One read of the history returns no more than about this many bytes. */
 const maxBytesRead = 1_048_576
 
@@ -251,7 +253,7 @@ export class Versions {
     if (from < this.#compactRevision)
       return { kind: 'compacted', compactRevision: this.#compactRevision }
     const batches: EventBatch[] = []
-    let at = Math.max(from, 1)
+    let at = this.#skipUnchanged(Math.max(from, 1), key, end ?? `${key}\0`)
     let bytes = 0
     for (let changesLeft = maxChangesRead; changesLeft > 0 && at <= this.#revision; at += 1) {
       const { changes } = this.#changesOf(toRevision(at)) as RevisionChanges
@@ -266,6 +268,24 @@ export class Versions {
         })
     }
     return { kind: 'history', batches, next: toRevision(at) }
+  }
+
+  /**
+   * A revision from `from` on, before which the range has not changed. When a member fails, thousands of watches of small
+   * and quiet ranges resume on another one. Their keys are much fewer than the changes in the history.
+   */
+  #skipUnchanged(from: number, key: string, end: string): number {
+    let [first, left] = [Math.max(from, this.#revision + 1), maxVersionsSearched]
+    this.#heads.scan(key, end, (_, head) => {
+      for (let each: Version | undefined = head; each && left > 0; each = each.older) {
+        left -= 1
+        if (each.revision < from) break
+        first = Math.min(first, each.revision)
+      }
+      if (left === 0) first = from
+      return first > from
+    })
+    return first
   }
 
   /** Raises the compact revision to `revision`, which is at most the current revision. */
