@@ -25,7 +25,7 @@ export function faultOfCommand(command: Command): string | undefined {
   }
 }
 
-export function faultOfTransaction(transaction: Transaction): string | undefined {
+export function faultOfSize(transaction: Transaction): string | undefined {
   const { compare, then, otherwise } = transaction
   if (compare.length > maxComparesPerTransaction) {
     return `a transaction has at most ${maxComparesPerTransaction} compares`
@@ -36,7 +36,13 @@ export function faultOfTransaction(transaction: Transaction): string | undefined
   if (bytesOfTransaction(transaction) > bounds.maxTransactionBytes) {
     return `a transaction has at most ${bounds.maxTransactionBytes} bytes`
   }
+  return undefined
+}
+
+export function faultOfTransaction(transaction: Transaction): string | undefined {
+  const { compare, then, otherwise } = transaction
   return (
+    faultOfSize(transaction) ??
     faultOfNonNegativeInteger(transaction.term, 'a term') ??
     firstFault(compare, faultOfCompare) ??
     faultOfBranch(then) ??
@@ -100,18 +106,17 @@ function faultOfRepeatedKeys(operations: readonly Operation[]): string | undefin
     if (puts.has(operation.key)) return `a transaction may put ${operation.key} only once`
     puts.add(operation.key)
   }
-  const sorted = [...puts].toSorted(byCodeUnit)
   for (const operation of operations) {
     if (operation.kind !== 'delete') continue
     const { key, rangeEnd } = operation
     const isCovered =
-      rangeEnd === undefined ? puts.has(key) : sorted.some((put) => put >= key && put < rangeEnd)
+      rangeEnd === undefined
+        ? puts.has(key)
+        : puts.values().some((put) => put >= key && put < rangeEnd)
     if (isCovered) return `a transaction cannot both put and delete a key (${key})`
   }
   return undefined
 }
-
-const byCodeUnit = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 
 function faultOfCompare(compare: Compare): string | undefined {
   const fault = faultOfKey(compare.key)

@@ -1,14 +1,22 @@
 /** Commits the many decisions of one request together. */
 import { revision } from '../../base/ids.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
-import { faultOfTransaction } from '../../core/store/check.ts'
+import { faultOfSize } from '../../core/store/check.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import { commitAndAwaitApplied, type Decision, type StoreContext } from './record-access.ts'
+import {
+  commitAndAwaitApplied,
+  decideAndCommit,
+  type Decision,
+  type RecordStore,
+  type StoreContext,
+} from './record-access.ts'
 
 /** It must read through `context`, and write nothing itself. It may be called several times. */
-export type Decide<T> = (context: StoreContext) => Promise<Decision<T>>
+export type Decide<T, C = StoreContext> = (context: C) => Promise<Decision<T>>
+
+type RecordContext = Pick<StoreContext, 'clock'> & { readonly store: RecordStore }
 
 /** A large transaction can lose every race against a controller. After this many, each decision gets its own. */
 const lostRacesMax = 3
@@ -33,6 +41,35 @@ export async function commitTogether<T>(
   return values
 }
 
+/**
+ * Returns a function that commits one decision. Those that arrive during a commit go into the next one together. A
+ * decision that rejects does not affect the others.
+ */
+export function groupCommits<T, C extends RecordContext>(
+  context: C,
+): (decide: Decide<T, C>) => Promise<T> {
+  type Outcome = () => T | Promise<T>
+  let last: Promise<Outcome[]> = Promise.resolve([])
+  const waiting: Decide<Outcome, C>[] = []
+  const commitWaiting = async (): Promise<Outcome[]> => {
+    const [all, outcomes] = [waiting.splice(0), [] as Outcome[]]
+    const decideRest = () => decideTogether(context, all.slice(outcomes.length))
+    while (outcomes.length < all.length)
+      outcomes.push(...(await decideAndCommit(context.store, decideRest)))
+    return outcomes
+  }
+  return async (decide) => {
+    const count = waiting.push((reading) =>
+      decide(reading).then(
+        (decision) => ({ ...decision, value: () => decision.value }),
+        (error: Error) => ({ compare: [], then: [], value: () => Promise.reject(error) }),
+      ),
+    )
+    if (count === 1) last = last.then(commitWaiting, commitWaiting)
+    return (await last)[count - 1]!()
+  }
+}
+
 /** Rejects if one of the decisions does. Writes nothing. */
 export async function checkAll(
   context: StoreContext,
@@ -47,9 +84,9 @@ export async function checkAll(
 }
 
 /** Merges as many decisions as fit into one transaction, and at least one. */
-async function decideTogether<T>(
-  context: StoreContext,
-  all: readonly Decide<T>[],
+async function decideTogether<T, C extends RecordContext>(
+  context: C,
+  all: readonly Decide<T, C>[],
 ): Promise<Decision<T[]>> {
   const slices = new TimeSlices(context.clock)
   const [compares, writes] = [new Map<string, Compare>(), new Map<string, Operation>()]
@@ -65,7 +102,7 @@ async function decideTogether<T>(
       for (const each of decision.then)
         writes.set(each.kind === 'range' ? each.range.key : each.key, each)
       const next = { compare: [...compares.values()], then: [...writes.values()] }
-      if (value.length > 0 && faultOfTransaction({ ...next, otherwise: [] }) !== undefined) break
+      if (value.length > 0 && faultOfSize({ ...next, otherwise: [] }) !== undefined) break
       transaction = next
     }
     value.push(decision.value)
@@ -77,10 +114,10 @@ async function decideTogether<T>(
  * A context in which the read of a single key sees `writes`, so that an instance finds the template that comes before it.
  * One linearizable read makes this node's copy new enough for all decisions.
  */
-async function withPendingWrites(
-  context: StoreContext,
+async function withPendingWrites<C extends RecordContext>(
+  context: C,
   writes: ReadonlyMap<string, Operation>,
-): Promise<StoreContext> {
+): Promise<C> {
   const { store } = context
   await store.range({ key: clusterSettings.key('cluster') }, 'linearizable')
   const range: StoreAccess['range'] = async (request, _consistency) => {

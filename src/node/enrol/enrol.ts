@@ -4,6 +4,8 @@
  * to its admission record. Only then is the certificate signed. The node that handles the request must hold the CA's
  * key.
  */
+import { memoize } from '../../base/collections/memoize.ts'
+import { type Decide, groupCommits } from '../cluster-state/batches.ts'
 import { toBase64 } from '../../base/encoding/bytes.ts'
 import { assertNever } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -34,7 +36,6 @@ import type { Refusal } from '../../core/trust/refusal.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { hardwareOf, readProfileOf } from '../cluster-state/machine-profile.ts'
 import {
-  decideAndCommit,
   readLocalRecord,
   readRecord,
   unchanged,
@@ -71,14 +72,46 @@ interface Outcome {
   readonly diskPermission?: AdmissionRecord['diskPermission']
 }
 
+type ProfiledOutcome = Outcome & Pick<MachineDecision, 'profileChoice'>
+type Commit = (decide: Decide<ProfiledOutcome, EnrolContext>) => Promise<ProfiledOutcome>
+
+/** The requests in progress, by their proof. */
+const groupsOf = memoize(() => new Map<string, { size: number; commit: Commit }>())
+/** Signing more certificates at once would block the event loop. The other machines try again. */
+const groupSizeMax = 16
+
 /**
- * Rejects with JGD_BAD_REQUEST, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, JGD_TOKEN_USED_UP, JGD_NONCE_INVALID,
+ * Rejects with JGD_OVERLOADED, JGD_BAD_REQUEST, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, JGD_TOKEN_USED_UP, JGD_NONCE_INVALID,
  * JGD_NONCE_REUSED, JGD_MACHINE_LIVE, JGD_FORBIDDEN, with JGD_NOT_LEADER when this machine does not hold
  * the CA's key, or as `StoreAccess.transact` does. After JGD_OUTCOME_UNKNOWN the machine can repeat the
  * request with the same key to learn the outcome.
  */
 export async function enrol(
   context: EnrolContext,
+  request: EnrolRequest,
+  remoteAddress: string,
+): Promise<EnrolResponse> {
+  // Each use of a token changes its record. So concurrent uses share a transaction, or all but one would fail.
+  const [groups, key] = [groupsOf(context), JSON.stringify(request.proof)]
+  const group = groups.get(key) ?? {
+    size: 0,
+    commit: groupCommits<ProfiledOutcome, EnrolContext>(context),
+  }
+  if (group.size >= groupSizeMax)
+    throw new JangadaError('JGD_OVERLOADED', 'many machines are joining with this token')
+  groups.set(key, group)
+  group.size += 1
+  try {
+    return await admit(context, group.commit, request, remoteAddress)
+  } finally {
+    group.size -= 1
+    if (group.size === 0) groups.delete(key)
+  }
+}
+
+async function admit(
+  context: EnrolContext,
+  commit: Commit,
   { proof, csrPem, facts }: EnrolRequest,
   remoteAddress: string,
 ): Promise<EnrolResponse> {
@@ -89,10 +122,10 @@ export async function enrol(
     throw badRequest('the machine sent neither a usable UUID nor a MAC address')
   }
   const joining: JoiningMachine = { ...csr, facts, remoteAddress }
-  const outcome = await decideAndCommit(context.store, async () => {
-    const checked = await checkProof(context, proof, joining)
+  const outcome = await commit(async (reading) => {
+    const checked = await checkProof(reading, proof, joining)
     if (checked.kind === 'refused') throw await reportRefusal(context, checked, remoteAddress)
-    const machineDecision = await decideForMachine(context, checked, joining)
+    const machineDecision = await decideForMachine(reading, checked, joining)
     if (
       proof.kind === 'nonce' &&
       proof.isMember === true &&

@@ -723,3 +723,25 @@ t.test('two clusters share no keys and no ids', async (t) => {
   const { caCertificatePem } = cluster.init.files
   t.equal(await crypto.readCertificate(certificatePem, caCertificatePem), undefined)
 })
+
+t.test('machines that use a token at the same time get exactly its uses', async (t) => {
+  const cluster = await makeCluster(t)
+  const { id, secret } = parseToken(await tokenFor(cluster, 12))!
+  const requests = await Promise.all(
+    Array.from({ length: 18 }, async (_, at) => ({
+      proof: { kind: 'token', id, secret } as const,
+      csrPem: await crypto.createCsr(await crypto.generateKey(), 'joining'),
+      facts: factsOf(at + 1),
+    })),
+  )
+  const outcomes = await Promise.all(
+    requests.map((request) =>
+      enrol(cluster.context, request, '127.0.0.1').then(
+        ({ state }) => state,
+        ({ code }: { code: string }) => code,
+      ),
+    ),
+  )
+  const countOf = (outcome: string): number => outcomes.filter((each) => each === outcome).length
+  t.same(['admitted', 'JGD_TOKEN_USED_UP', 'JGD_OVERLOADED'].map(countOf), [12, 4, 2])
+})
