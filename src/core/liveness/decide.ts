@@ -36,6 +36,10 @@ export interface LivenessView {
   readonly nowMs: number
   readonly electedMs: number
   readonly machines: readonly MachineLiveness[]
+  /** The number of ready machines, if `machines` has only those that are late. */
+  readonly readyCount?: number
+  /** When `areManyLate` last held. */
+  readonly manyLateAtMs?: number
   readonly deadlines: Deadlines
 }
 
@@ -56,12 +60,17 @@ export interface LivenessDecision {
  */
 export const massLossThreshold = (machines: number): number => Math.max(2, Math.floor(machines / 5))
 
+/** If so many machines are late without failing a probe, the voters are overloaded or the site is starting. */
+export const areManyLate = (late: readonly MachineLiveness[], readyCount: number): boolean =>
+  late.filter((each) => !each.isProbeUnanswered).length >
+  Math.max(20, massLossThreshold(readyCount))
+
 /**
  * A machine that answers no probe is lost `lostMs` after a voter last heard from it, or later if it had pauses
  * (`silenceFactor`). A machine that answers, or that has not been probed yet, is lost after `hungMs`, which is four
  * times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and gets a longer
  * limit. Without the longer limit, reconnections and moved units would slow the machine down even more, and it would be
- * lost again and again.
+ * lost again and again. While `areManyLate` holds, and for `hungMs` afterwards, all such machines get the longest limit.
  *
  * In two cases, the silence is measured from the leader's election, not from the last heartbeat:
  * - No voter has heard from the machine.
@@ -73,7 +82,7 @@ export const massLossThreshold = (machines: number): number => Math.max(2, Math.
  * them is postponed until that time has passed.
  */
 export function decideLost(view: LivenessView): LivenessDecision {
-  const { nowMs, electedMs } = view
+  const { nowMs, electedMs, manyLateAtMs = -Infinity } = view
   const { lostMs, hungMs } = view.deadlines
   assert(nowMs >= electedMs, 'the time is not before the election')
   const due: MachineId[] = []
@@ -90,7 +99,9 @@ export function decideLost(view: LivenessView): LivenessDecision {
       hungMs,
     )
     const limitWithResponseMs = Math.min(
-      Math.max(hungMs, silenceFactor * machine.agentSilenceMs),
+      nowMs < manyLateAtMs + hungMs
+        ? Infinity
+        : Math.max(hungMs, silenceFactor * machine.agentSilenceMs),
       hungLimitFactorMax * hungMs,
     )
     const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutResponseMs : limitWithResponseMs
@@ -99,7 +110,10 @@ export function decideLost(view: LivenessView): LivenessDecision {
     else checkAt(lostAtMs)
   }
   const settledMs = electedMs + lostMs
-  if (nowMs < settledMs && due.length > massLossThreshold(view.machines.length)) {
+  if (
+    nowMs < settledMs &&
+    due.length > massLossThreshold(view.readyCount ?? view.machines.length)
+  ) {
     checkAt(settledMs)
     return { lost: [], postponed: due, nextCheckMs }
   }

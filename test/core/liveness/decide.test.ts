@@ -1,7 +1,7 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { deadlines, fencingWaitMs } from '../../../src/core/liveness/deadlines.ts'
-import { decideLost, type MachineLiveness } from '../../../src/core/liveness/decide.ts'
+import { areManyLate, decideLost, type MachineLiveness } from '../../../src/core/liveness/decide.ts'
 
 const id = (n: number) => machineId(n.toString(16).padStart(32, '0'))
 const silentMachine = (n: number, lastHeartbeatMs: number | undefined): MachineLiveness => ({
@@ -133,4 +133,18 @@ t.test('a machine is not lost during a planned silence', (t) => {
   t.same(decideLost({ ...view, nowMs: 29_999 }).lost, [])
   t.same(decideLost({ ...view, nowMs: 30_000 }).lost, [id(1)])
   t.end()
+})
+
+t.test('when many machines are late, only those that answer no probe are lost soon', async (t) => {
+  const busy = Array.from({ length: 41 }, (_, n) => ({
+    ...silentMachine(n + 2, 0),
+    isProbeUnanswered: false,
+  }))
+  const machines = [silentMachine(1, 0), ...busy]
+  t.same([areManyLate(machines, 200), areManyLate(machines.slice(0, -1), 200)], [true, false])
+  const lostAt = (nowMs: number, manyLateAtMs: number): number =>
+    decideLost({ nowMs, manyLateAtMs, electedMs: 0, deadlines: deadlines(200), machines }).lost
+      .length
+  t.same([lostAt(13_999, 10_000), lostAt(14_000, 10_000)], [1, 42], 'the rest gets time to return')
+  t.same([lostAt(59_999, 59_999), lostAt(60_000, 60_000)], [1, 42], 'the limit is a minute')
 })

@@ -21,6 +21,12 @@ const probingVotersMax = 2
 /** How long to wait for a voter: the duration of its probe, plus the round trip. */
 const voterResponseMs = kernelProbeTimeoutMs + 50
 
+/**
+ * Machines that respond are probed again at this rate, all together. If many are merely late, the voters are probably
+ * overloaded, and probes must not make that worse.
+ */
+const repeatsPerSecond = 50
+
 /** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
 const pauseMsMax = 600_000
 
@@ -68,7 +74,11 @@ export class KernelProbes {
     if (this.#isProbing || silent.size === 0) return
     // Machines that were probed longest ago come first.
     const beganMs = (machine: MachineId): number => this.#probes.get(machine)?.beganMs ?? -Infinity
-    const next = [...silent].toSorted((a, b) => beganMs(a) - beganMs(b)).slice(0, maxProbedMachines)
+    const repeatBeforeMs =
+      this.#options.context.clock.monotonicMs() - (1000 * silent.size) / repeatsPerSecond
+    const due = [...silent].filter((each) => !this.didRespond(each, repeatBeforeMs))
+    if (due.length === 0) return
+    const next = due.toSorted((a, b) => beganMs(a) - beganMs(b)).slice(0, maxProbedMachines)
     this.#isProbing = true
     void this.#runRound(next, silent)
       .catch((error: unknown) => {

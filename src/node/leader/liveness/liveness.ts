@@ -2,11 +2,12 @@
  * The leader's liveness controller: acknowledges heartbeats, and declares machines lost. `core/liveness` decides which
  * machines are lost. This file receives the heartbeats, confirms the leader's quorum and writes the records.
  */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { describeError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { deadlines, fencingWaitMs } from '../../../core/liveness/deadlines.ts'
-import { decideLost, type MachineLiveness } from '../../../core/liveness/decide.ts'
+import { areManyLate, decideLost, type MachineLiveness } from '../../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
 import {
   isEarlier,
@@ -19,7 +20,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
+import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import {
   checkTable,
   toBootIdentity,
@@ -34,7 +35,7 @@ import {
   assertStillLeading,
   type ControllerContext,
   type LeaderTerm,
-  watchRecords,
+  watchRecordChanges,
 } from '../context.ts'
 import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
@@ -85,7 +86,7 @@ export interface LivenessOptions {
 
 export class LivenessController {
   readonly #options: LivenessOptions
-  readonly #machines: RecordView<MachineRecord, [string]>
+  readonly #machines: ChangeTrackingView<MachineRecord, [string]>
   /** Machines for which "lost" is being written: their heartbeats are no longer acknowledged. */
   readonly #declaringLost = new Set<MachineId>()
   /** The Raft member id that each machine reports (0 for none), and since when. */
@@ -106,6 +107,7 @@ export class LivenessController {
   readonly #silentAgentRecorder: SilentAgentRecorder
   readonly #probes: KernelProbes
   #hasTables = false
+  #manyLateAtMs = -Infinity
   /**
    * No machine is declared lost before this time, because the leader had lost its quorum and has just
    * regained it.
@@ -118,7 +120,9 @@ export class LivenessController {
     this.#stallWatch = new StallWatch(context.clock, leaderTerm.signal)
     this.#silentAgentRecorder = new SilentAgentRecorder(options)
     this.#probes = new KernelProbes(options)
-    this.#machines = watchRecords(context, machines, leaderTerm, () => this.#machinesChanged())
+    this.#machines = watchRecordChanges(context, machines, leaderTerm, () =>
+      this.#machinesChanged(),
+    )
     void this.#run()
   }
 
@@ -244,16 +248,14 @@ export class LivenessController {
     const nowMs = this.#options.context.clock.monotonicMs()
     // The view's initial list contains machines that registered before this leader was elected, so it is no proof
     // that they are alive now.
-    const isFirstList = this.#knownRevisions.size === 0
-    for (const { key, value, modRevision } of this.#machines.items.values()) {
-      if (this.#knownRevisions.get(key) === modRevision) continue
-      this.#knownRevisions.set(key, modRevision)
-      if (value.status === 'ready' && !isFirstList) {
+    for (const key of this.#machines.takeChangedKeys()) {
+      const { value, modRevision = 0 } = this.#machines.items.get(key) ?? {}
+      if (value?.status === 'ready' && modRevision > (this.#knownRevision ?? Infinity))
         this.#options.table.record(machineId(value.id), nowMs)
-      }
     }
+    this.#knownRevision = this.#machines.revision
   }
-  readonly #knownRevisions = new Map<string, number>()
+  #knownRevision: number | undefined
 
   async #run(): Promise<void> {
     const { context, leaderTerm } = this.#options
@@ -299,7 +301,7 @@ export class LivenessController {
   async #check(): Promise<number> {
     const { context, leaderTerm, table } = this.#options
     if (!this.#hasTables || this.#machines.revision === undefined) return 10
-    const ready = this.#machines.values.filter(({ status }) => status === 'ready')
+    const ready = readyIdsOf(this.#machines.values)
     const limits = deadlines(ready.length)
     const { probeMs, lostMs } = limits
     const unreliableForMs = this.#stallWatch.unreliableForMs(lostMs)
@@ -307,17 +309,20 @@ export class LivenessController {
     const nowMs = context.clock.monotonicMs()
     if (nowMs < this.#declareLostFromMs) return this.#declareLostFromMs - nowMs
     this.#silentAgentRecorder.check(this.#machines)
-    const candidates = ready.map(({ id }) => this.#livenessOf(machineId(id)))
-    // A machine that has announced a pause in its heartbeats (for a restart) is not probed until the pause is over.
-    const probed = candidates
-      .filter(({ lastHeartbeatMs = -Infinity }) => lastHeartbeatMs + probeMs <= nowMs)
-      .filter(({ silentUntilMs }) => silentUntilMs <= nowMs)
-    this.#probes.probe(new Set(probed.map(({ id }) => id)))
+    // A machine that has announced a pause in its heartbeats (for a restart) is not late until the pause is over.
+    const isLate = (id: MachineId): boolean =>
+      (table.lastHeartbeatMs(id) ?? -Infinity) + probeMs <= nowMs &&
+      table.silentUntilMs(id) <= nowMs
+    const candidates = ready.filter(isLate).map((id) => this.#livenessOf(id))
+    this.#probes.probe(new Set(candidates.map(({ id }) => id)))
+    if (areManyLate(candidates, ready.length)) this.#manyLateAtMs = nowMs
     const decision = decideLost({
       nowMs,
       electedMs: leaderTerm.electedMs,
       deadlines: limits,
       machines: candidates,
+      manyLateAtMs: this.#manyLateAtMs,
+      readyCount: ready.length,
     })
     if (decision.postponed.length > 0) {
       context.log.warn('many machines look lost after an election; waiting for their heartbeats', {
@@ -332,7 +337,7 @@ export class LivenessController {
     }
     const { nextCheckMs } = decision
     const untilMs = nextCheckMs === undefined ? checkEveryMsMax : nextCheckMs - nowMs
-    const longestMs = probed.length === 0 ? checkEveryMsMax : checkWhileProbingMs
+    const longestMs = candidates.length === 0 ? checkEveryMsMax : checkWhileProbingMs
     return Math.max(1, Math.min(longestMs, untilMs))
   }
 
@@ -408,6 +413,10 @@ export class LivenessController {
     }
   }
 }
+
+const readyIdsOf = memoize((all: readonly MachineRecord[]) =>
+  all.filter(({ status }) => status === 'ready').map(({ id }) => machineId(id)),
+)
 
 const offEvent = ({ name }: MachineRecord): NewEvent => ({
   kind: 'machine.off',

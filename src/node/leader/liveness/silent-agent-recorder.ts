@@ -30,7 +30,7 @@ export class SilentAgentRecorder {
 
   /** Starts to write the records that have changed, and returns immediately. */
   check(view: RecordView<MachineRecord, [string]>): void {
-    if (this.#isWriting) return
+    if (this.#isWriting || !view.values.some(({ status }) => status === 'left')) return
     const updates = [...view.items.values()].flatMap((item) => this.#updatedRecord(item) ?? [])
     if (updates.length > 0) void this.#write(updates)
   }

@@ -147,7 +147,9 @@ export class VotersController {
   }
 
   #scheduleCheck(): void {
-    this.#runner.wakeAfter(this.#isSettled ? checkSettledEveryMs : checkEveryMs)
+    // A check looks at every machine, so a large cluster waits a millisecond for each.
+    const everyMs = this.#isSettled ? checkSettledEveryMs : checkEveryMs
+    this.#runner.wakeAfter(Math.max(everyMs, this.#machines.items.size))
   }
 
   get #isSettled(): boolean {
