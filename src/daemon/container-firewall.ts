@@ -4,8 +4,9 @@
  */
 import { describeError } from '../base/errors.ts'
 import { parseIpv4 } from '../base/network/ipv4.ts'
-import { floatingAddresses, machines, subnets } from '../core/records/keyspace.ts'
-import type { MachineRecord } from '../core/records/schemas/machine.ts'
+import { floatingAddresses, subnets } from '../core/records/keyspace.ts'
+import type { MachineSummary } from '../core/records/summaries.ts'
+import type { KnownMachines } from '../node/cluster-state/known-machines.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
@@ -15,6 +16,7 @@ import type { Log } from '../ports/log.ts'
 
 export interface ContainerFirewallOptions {
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
+  readonly machines: KnownMachines
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -39,9 +41,7 @@ const retryMs = 1000
  * continue to run.
  */
 export async function maintainContainerFirewall(options: ContainerFirewallOptions): Promise<void> {
-  const { clock, log, signal, apply, bridges, peerPort, servesBoot } = options
-  const view = new RecordView(machines, () => undefined)
-  void follow({ ...options, range: machines.range, copy: view })
+  const { machines, clock, log, signal, apply, bridges, peerPort, servesBoot } = options
   const subnetView = new RecordView(subnets, () => undefined)
   void follow({ ...options, range: subnets.range, copy: subnetView })
   const floatingView = new RecordView(floatingAddresses, () => undefined)
@@ -49,13 +49,13 @@ export async function maintainContainerFirewall(options: ContainerFirewallOption
   let loggedCause: string | undefined
   while (!signal.aborted) {
     // The bridges are unknown while the engine does not answer.
-    const areRecordsKnown = view.revision !== undefined && subnetView.revision !== undefined
+    const areRecordsKnown = machines.revision !== undefined && subnetView.revision !== undefined
     const bridgeNames = !areRecordsKnown ? undefined : await bridges().catch(() => undefined)
     if (bridgeNames !== undefined) {
       try {
         const hasRelays = subnetView.values.some(({ relays }) => relays !== undefined)
         // A floating address may move to a boot node at any time.
-        const fixed = bootNodeAddresses(view.values)
+        const fixed = bootNodeAddresses(machines.values)
         const floating = fixed.length === 0 ? [] : floatingView.values.map(({ address }) => address)
         const bootNodes = [...fixed, ...floating]
         const config = { bootNodes, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
@@ -74,7 +74,7 @@ export async function maintainContainerFirewall(options: ContainerFirewallOption
   }
 }
 
-function bootNodeAddresses(records: readonly MachineRecord[]): readonly string[] {
+function bootNodeAddresses(records: readonly MachineSummary[]): readonly string[] {
   const addresses = records.flatMap(({ status, address, bootAddresses = [] }) =>
     status === 'left' || bootAddresses.length === 0 ? [] : [address, ...bootAddresses],
   )

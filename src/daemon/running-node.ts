@@ -646,7 +646,7 @@ export class RunningNode {
       onDuplicateIdentity: () =>
         this.#exitAfterFailure('another machine runs with the same identity as this one'),
       memberId: () => core.memberId,
-      machineCount: () => core.machineCount,
+      machines: core.machines,
     })
     this.#agent = agent
     agent.start()
@@ -714,11 +714,12 @@ export class RunningNode {
     void maintainDiskBoot(this.#bootSlots, shared)
   }
 
-  #maintainContainerFirewall({ store }: ClusterCore): void {
+  #maintainContainerFirewall({ store, machines }: ClusterCore): void {
     const { signal } = this.#stopController
     const engine = new DockerConnection({ socketPath: this.#config.dockerSocket, signal })
     void maintainContainerFirewall({
       store,
+      machines,
       clock: this.#clock,
       log: this.#log,
       signal,

@@ -16,6 +16,7 @@ import {
 } from '../base/ids.ts'
 import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import type { RoleCeiling } from '../base/machines/role-ceiling.ts'
+import { timeScale } from '../core/liveness/deadlines.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { machines, members } from '../core/records/keyspace.ts'
 import type { MemberRecord } from '../core/records/schemas/cluster.ts'
@@ -45,6 +46,8 @@ import {
 } from './certificates/proxy-certificates.ts'
 import { follow, listAll } from './cluster-state/follow.ts'
 import { decideAndCommit } from './cluster-state/record-access.ts'
+import { KnownMachines } from './cluster-state/known-machines.ts'
+import type { MachineSummary } from '../core/records/summaries.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
 import type { JobBlobs } from './leader/jobs/context.ts'
@@ -188,6 +191,7 @@ export interface ClusterCoreOptions extends Pick<
 
 export class ClusterCore {
   readonly store: SwitchingStore
+  readonly machines = new KnownMachines()
   readonly enrol: EnrolContext
   readonly alerting: Alerting
   readonly jobs: Jobs
@@ -204,12 +208,8 @@ export class ClusterCore {
   readonly #remoteStore: RemoteStore
   readonly #listedKeys: ListedKeys
   readonly #members: RecordView<MemberRecord, [string]>
-  readonly #machines = new RecordView(machines, () => {
-    this.#machineAddresses = undefined
-    this.#savePeersTask.request()
-  })
-  /** Cleared when the machine records change, and rebuilt on demand. */
-  #machineAddresses: ReadonlySet<string> | undefined
+  /** The whole records, which only a leader needs. Empty until this machine has a member. */
+  readonly #machineRecords = new RecordView(machines, () => undefined)
   readonly #savePeersTask = new CoalescedTask(() => this.#savePeers())
   readonly #addressBook: AddressBook
   readonly #heartbeats = new HeartbeatEncoder()
@@ -261,7 +261,7 @@ export class ClusterCore {
     const leaderMachine = (): Promise<string> => this.leaderMachine()
     this.jobs = new Jobs({
       ...{ ...options, leaderMachine, connections },
-      machine: (id) => this.machine(id),
+      machine: (id) => this.machineRecord(id),
       machines: () => this.machineRecords,
       memberMachines: () => this.#memberMachines(),
     })
@@ -293,7 +293,7 @@ export class ClusterCore {
   #createAddressBook(): AddressBook {
     return new AddressBook({
       port: this.#options.listen.port,
-      fromRecord: (machine) => this.#machines.get(machine)?.value.address,
+      fromRecord: (machine) => this.machine(machine)?.address,
       fromPeersFile: (machine) =>
         this.#peers
           .filter(({ machineId: id }) => id === machine)
@@ -397,6 +397,7 @@ export class ClusterCore {
       memberId: () => this.#replica.memberId,
       machineOf: (id) => this.#knownMembers().find((known) => known.id === id)?.machineId,
       addresses: this.#addressBook,
+      timeScale: () => timeScale(this.machineCount),
       methods: restrictWorkers(methods, this.isRestrictedWorker),
       isRestrictedWorker: this.isRestrictedWorker,
       onRaftStream: (handshake) => this.#replica.acceptStream(handshake),
@@ -436,12 +437,14 @@ export class ClusterCore {
     const shared = { store: this.store, clock, log, signal }
     void follow({ ...shared, range: this.#listedKeys.range, copy: this.#listedKeys })
     void follow({ ...shared, range: members.range, copy: this.#members })
-    void follow({ ...shared, range: machines.range, copy: this.#machines })
+    void follow({ ...shared, range: this.machines.kind.range, copy: this.machines })
+    this.machines.listeners.add(() => this.#savePeersTask.request())
     void this.#ownAddress.run(signal)
     this.alerting.start()
     void this.#createDiscovery().run(signal)
     void this.#replica.started.then(() => {
       const [localStore, onRemoved] = [() => this.#replica.store, () => this.#replica.remove()]
+      void follow({ ...shared, range: machines.range, copy: this.#machineRecords })
       void parseUnitFilesAhead({ ...shared, store: localStore })
       void searchRecoveredCluster(this.#secondClusterContext(), signal)
       void leaveWhenRemoved({ ...shared, localStore, otherMembers: this.#remoteStore, onRemoved })
@@ -524,7 +527,7 @@ export class ClusterCore {
    */
   #lastKnownAddress(machine: string): string {
     const identity = isMachineId(machine) ? this.relay.bootIdentities.get(machine) : undefined
-    const recorded = this.#machines.get(machine)?.value.address
+    const recorded = this.machine(machine)?.address
     const silentMs = this.#options.clock.monotonicMs() - (identity?.receivedMs ?? -Infinity)
     const [first, second] =
       silentMs < recentHeartbeatMs ? [identity?.address, recorded] : [recorded, identity?.address]
@@ -533,7 +536,7 @@ export class ClusterCore {
 
   /** Writes an alarm that a second machine, at the address `from`, has the identity of `machine`. */
   #reportDuplicateIdentity(machine: string, from = ''): void {
-    const name = this.#machines.get(machine)?.value.name ?? machine
+    const name = this.machine(machine)?.name ?? machine
     const message =
       `this machine has the same identity as ${name}, which runs at ${this.#lastKnownAddress(machine)}: one of the two ` +
       'is a copy. Next: on the copy, empty the state directory and join it as a new machine'
@@ -555,6 +558,15 @@ export class ClusterCore {
   ): boolean =>
     this.#listedKeys.roleCeilingOf(peer) === 'worker' &&
     !this.#knownMembers().some(({ machineId: member }) => member === peer.machineId)
+
+  /** Like `isRestrictedWorker`, for a machine that has shown no certificate. True for an unknown one. */
+  isRestrictedMachine(id: string): boolean {
+    return this.isRestrictedWorker({
+      machineId: id,
+      keyHash: this.#listedKeys.keyOf(id) ?? '',
+      roleCeiling: 'worker',
+    })
+  }
 
   /** Whether this machine itself is a restricted worker. */
   get isThisMachineRestrictedWorker(): boolean {
@@ -589,14 +601,19 @@ export class ClusterCore {
     return this.connections.connectTo({ host, port: this.#options.listen.port })
   }
 
-  /** The record of a machine, as far as this machine knows it. */
-  machine(id: string): MachineRecord | undefined {
-    return this.#machines.get(id)?.value
+  /** The summary of a machine, as far as this machine knows it. */
+  machine(id: string): MachineSummary | undefined {
+    return this.machines.get(id)?.value
   }
 
-  /** The records of all machines, as far as this machine knows them. */
+  /** Only on a member. */
+  machineRecord(id: string): MachineRecord | undefined {
+    return this.#machineRecords.get(id)?.value
+  }
+
+  /** Only on a member. */
   get machineRecords(): readonly MachineRecord[] {
-    return this.#machines.values
+    return this.#machineRecords.values
   }
 
   /** This machine's name, or the first characters of its id until it has registered. */
@@ -607,16 +624,13 @@ export class ClusterCore {
 
   /** Whether a machine of this cluster has this address, as far as this machine knows. */
   isMachineAddress(address: string): boolean {
-    this.#machineAddresses ??= new Set([
-      ...this.#machines.values.map((machine) => machine.address),
-      ...this.#peers.flatMap((peer) => parseAddress(peer.address)?.host ?? []),
-    ])
-    return this.#machineAddresses.has(address)
+    const isAt = (peer: Peer): boolean => parseAddress(peer.address)?.host === address
+    return this.machines.hasAddress(address) || this.#peers.some(isAt)
   }
 
   /** The number of machines that send heartbeats, as far as this machine knows. */
   get machineCount(): number {
-    return this.#machines.values.filter(({ status }) => status === 'ready').length
+    return this.machines.readyCount
   }
 
   /** The voters according to the local replica; empty if this machine has no replica. */
@@ -657,7 +671,8 @@ export class ClusterCore {
     // Of two copies, the leader keeps the one whose heartbeat comes first. That must be the one that passes the gate.
     const mayBeCopy = !this.#isRestart && this.#memberMachines().includes(this.#options.machineId)
     if (mayBeCopy && !this.#gate.hasOpened()) throw noQuorumError()
-    const call = (body: unknown) => calls.call('heartbeat.send', body, heartbeatTimeoutMs)
+    const call = (body: unknown) =>
+      calls.call('heartbeat.send', body, heartbeatTimeoutMs * timeScale(this.machineCount))
     return (await this.#heartbeats.send(calls, heartbeat, call)) as AgentHeartbeatResponse
   }
 

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { followMachines } from '../support/known-machines.ts'
 import {
   floatingAddresses,
   machines,
@@ -47,11 +48,10 @@ t.test('the firewall protects all boot nodes, except those that left the cluster
   await access.transact({ compare: [], then, otherwise: [] })
   const stop = new AbortController()
   const applied: ContainerFirewallConfig[] = []
+  const context = { store: access, clock: systemClock(), log: quietLog, signal: stop.signal }
   await maintainContainerFirewall({
-    store: access,
-    clock: systemClock(),
-    log: quietLog,
-    signal: stop.signal,
+    ...context,
+    machines: followMachines(context),
     apply: async (config) => {
       applied.push(config)
       stop.abort()

@@ -42,7 +42,8 @@ import type { SimulatedUrls } from './ports/url-reader.ts'
 import { simulatedHttps } from './ports/network/pinned-https.ts'
 import { SimulatedBmc, simulatedBmcClient } from './ports/bmc.ts'
 import { SimulatedPower } from './ports/power.ts'
-import { SimulatedProcess } from './process.ts'
+import type { PinnedHttps } from '../../src/ports/network/pinned-https.ts'
+import { type OpenStreams, SimulatedProcess } from './process.ts'
 import type { SimulatedProgram } from './ports/program.ts'
 import type { SimulatedSystem } from './ports/running-system.ts'
 import { Counters, type LogSink } from './ports/logs-and-metrics.ts'
@@ -50,7 +51,7 @@ import { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedSyslog } from './ports/syslog.ts'
 import { SimulatedSocketServer } from './ports/socket-server.ts'
 import { SimulatedSecretFiles } from './ports/secret-files.ts'
-import type { SimulatedEndpoints } from './ports/network/streams.ts'
+import { type SimulatedEndpoints, SimulatedStreams } from './ports/network/streams.ts'
 import type { Timeline } from './timeline.ts'
 import { pulledImage } from './actors/unit-files.ts'
 import { proxySettingsOf } from '../../src/core/records/settings.ts'
@@ -65,6 +66,8 @@ const dayMs = 86_400_000
 export interface MachineEnvironment {
   readonly network: SimulatedNetwork
   readonly endpoints: SimulatedEndpoints
+  /** Replaces the simulated network, to connect the machine to real nodes. */
+  readonly realNetwork?: { readonly openStreams: OpenStreams; readonly https: PinnedHttps }
   readonly crypto: Crypto
   readonly receivers: SimulatedReceivers
   readonly repositories: SimulatedRepositories
@@ -303,6 +306,9 @@ export class SimulatedMachine {
       proxyFiles: this.proxyFiles,
       resultDirectories: this.engine.resultDirectories,
       endpoints,
+      openStreams:
+        this.#environment.realNetwork?.openStreams ??
+        ((options) => new SimulatedStreams(endpoints, options)),
       address: () => this.address,
       configuredAddress: () => this.configuredAddress,
       crypto,
@@ -509,13 +515,15 @@ export class SimulatedMachine {
     }
     const { crypto, network, timeline, joinAddresses, joinToken, machineAt } = this.#environment
     const { clock, entropy } = process
-    const https = simulatedHttps({
-      host: this.host,
-      isAlive: () => process.isAlive,
-      clock,
-      network,
-      serverAt: (host) => machineAt(host)?.process?.server,
-    })
+    const https =
+      this.#environment.realNetwork?.https ??
+      simulatedHttps({
+        host: this.host,
+        isAlive: () => process.isAlive,
+        clock,
+        network,
+        serverAt: (host) => machineAt(host)?.process?.server,
+      })
     timeline.addLine(this.name, 'joins')
     const outcome = await joinWithToken({ https, crypto, clock, entropy }, joinToken(this), {
       addresses: joinAddresses(this).map((host) => ({ host, port: 7381 })),

@@ -62,7 +62,9 @@ import type { SocketServer } from '../../src/ports/engine/cluster-socket.ts'
 import { PeerImages, type PeerImagesOptions } from '../../src/node/peer-images/peer-images.ts'
 import { noBlobs, type SimulatedNetworks } from './ports/engine/networks.ts'
 import type { SimulatedOverlay } from './ports/overlay.ts'
-import { SimulatedStreams, type SimulatedEndpoints } from './ports/network/streams.ts'
+import type { SimulatedStreams, SimulatedEndpoints } from './ports/network/streams.ts'
+import type { PeerStreams } from '../../src/ports/network/streams.ts'
+import type { TlsStreamsOptions } from '../../src/platform/tls/streams.ts'
 import { healthyInspection } from '../support/inspection.ts'
 import { NameService } from '../../src/node/agent/overlay/name-service.ts'
 import { VolumeAgent } from '../../src/node/volumes/volume-agent.ts'
@@ -74,6 +76,17 @@ import { BackupWorker } from '../../src/node/backups/worker.ts'
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
 const version = 'simulated'
+
+export type ProcessStreams = PeerStreams &
+  Pick<SimulatedStreams, 'setIdentity' | 'losePower'> &
+  Partial<Pick<SimulatedStreams, 'kill' | 'breakStreamsWith' | 'loseConnections'>>
+export type OpenStreams = (
+  options: Pick<TlsStreamsOptions, 'keyStatusOf'> & {
+    readonly host: string
+    readonly clock: SimulatedClock
+    readonly identity: IdentityFiles
+  },
+) => ProcessStreams
 
 export interface ProcessOptions {
   readonly machine: MachineSpec
@@ -96,6 +109,7 @@ export interface ProcessOptions {
   readonly proxyFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
   readonly endpoints: SimulatedEndpoints
+  readonly openStreams: OpenStreams
   /** The machine's current address. */
   readonly address: () => string
   readonly configuredAddress: () => string | undefined
@@ -164,7 +178,7 @@ export class SimulatedProcess {
   #isAlive = true
   /** This machine's certificate, followed by the certificates of its issuers. */
   #certificatePem = ''
-  #streams: SimulatedStreams | undefined
+  #streams: ProcessStreams | undefined
   #core: ClusterCore | undefined
   #agent: Agent | undefined
   #server: HttpsServer | undefined
@@ -323,16 +337,16 @@ export class SimulatedProcess {
   /** Ends the process. The kernel resets its connections. */
   kill(): void {
     this.#markDeadAndStopClock()
-    this.#streams?.kill()
+    this.#streams?.kill?.()
   }
 
   breakStreamsWith(host: string): void {
-    this.#streams?.breakStreamsWith(host)
+    this.#streams?.breakStreamsWith?.(host)
   }
 
   /** Called when the machine gets another address. */
   loseConnections(): void {
-    this.#streams?.loseConnections()
+    this.#streams?.loseConnections?.()
   }
 
   /** Ends the process without resetting its connections, as at a power loss. */
@@ -448,7 +462,7 @@ export class SimulatedProcess {
   ): ClusterCore {
     const { machine, disk, memberSizes, clock, entropy, crypto, endpoints } = this.#options
     const { notifier, urlReader, acme } = this.#options
-    this.#streams = new SimulatedStreams(endpoints, {
+    this.#streams = this.#options.openStreams({
       host: machine.host,
       clock,
       identity: files,
@@ -582,7 +596,7 @@ export class SimulatedProcess {
       onDuplicateIdentity: () =>
         this.#end('another machine runs with the same identity as this one'),
       memberId: () => core.memberId,
-      machineCount: () => 1,
+      machines: core.machines,
     })
   }
 

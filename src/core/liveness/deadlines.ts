@@ -30,15 +30,16 @@ export interface Deadlines {
   readonly hungMs: number
 }
 
-/**
- * `machines`: how many machines send heartbeats. Above 1000 machines, every deadline grows with their number.
- */
+/** Above 1000 machines, every deadline grows by this factor, so that the voters get at most 4,000 heartbeats a second. */
+export const timeScale = (machines: number): number => Math.max(1, machines / 1000)
+
+/** `machines`: how many machines send heartbeats. */
 export function deadlines(machines: number): Deadlines {
   assert(
     Number.isSafeInteger(machines) && machines >= 0,
     'the number of machines is a whole number',
   )
-  const agentHeartbeatMs = Math.max(250, machines / 4)
+  const agentHeartbeatMs = Math.round(250 * timeScale(machines))
   return {
     agentHeartbeatMs,
     fenceMs: Math.max(2000, 8 * agentHeartbeatMs),

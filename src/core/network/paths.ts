@@ -7,7 +7,7 @@
 export const roundEveryMs = 2000
 export const probeTimeoutMs = 1000
 /** Limits the cost in a large cluster. */
-const probesPerRoundMax = 16
+export const probesPerRoundMax = 16
 const missesUntilSilent = 3
 /** A condition alerts an operator, so it needs more evidence than avoiding a peer does. */
 const missesUntilTooLarge = 5
@@ -34,6 +34,7 @@ export const newPath = (nowMs: number): Path => ({
   sizeMisses: 0,
 })
 
+export const hasMisses = (path: Path): boolean => path.misses > 0 || path.sizeMisses > 0
 export const isSilent = ({ misses }: Path): boolean => misses >= missesUntilSilent
 export const isSuspect = (path: Path): boolean => path.misses > 0 && !isSilent(path)
 export const isBlocked = (path: Path): boolean =>
@@ -44,16 +45,17 @@ export const losesLargePackets = ({ sizeMisses }: Path): boolean =>
 /** Peers that this machine does not use cost it one probe a second at most, however many there are. */
 const slowIntervalMs = (peers: number): number => Math.max(10, peers) * 1000
 
-/** The machines to probe in this round. `used` are those to whose containers this machine sends connections. */
+/** The machines to probe in this round. `used` are those to whose containers this machine sends connections. `paths` may be a part of all `peers`. */
 export function chooseProbes(
   paths: ReadonlyMap<string, Path>,
   used: ReadonlySet<string>,
   nowMs: number,
+  peers = paths.size,
 ): readonly string[] {
   const urgencyOf = (machine: string, path: Path): number => {
     if (isSuspect(path)) return Number.MAX_VALUE
-    const isWatched = used.has(machine) || path.misses > 0 || path.sizeMisses > 0
-    return (nowMs - path.probedMs) / (isWatched ? probeTimeoutMs : slowIntervalMs(paths.size))
+    const isWatched = used.has(machine) || hasMisses(path)
+    return (nowMs - path.probedMs) / (isWatched ? probeTimeoutMs : slowIntervalMs(peers))
   }
   return Array.from(paths, ([machine, path]) => ({ machine, urgency: urgencyOf(machine, path) }))
     .filter(({ urgency }) => urgency >= 1)

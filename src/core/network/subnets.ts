@@ -8,6 +8,7 @@ import {
   formatIpv4,
   formatSubnet,
   ipv4,
+  type Ipv4,
   isIn,
   networkAddress,
   parseIpv4,
@@ -101,11 +102,9 @@ function* candidatesFor(
 
 /** The subnets that contain these addresses. Each is as large as a machine's overlay subnet. */
 export const subnetsContaining = (addresses: readonly string[]): ReadonlySet<string> =>
-  new Set(
-    addresses
-      .flatMap((each) => parseIpv4(each) ?? [])
-      .map((address) => formatSubnet({ address, prefixLength })),
-  )
+  new Set(addresses.flatMap((each) => parseIpv4(each) ?? []).map(subnetAround))
+
+export const subnetAround = (address: Ipv4): string => formatSubnet({ address, prefixLength })
 
 function* subnetsIn(range: Subnet, order: 'upwards' | 'downwards'): Generator<string, undefined> {
   const count = 2 ** (prefixLength - range.prefixLength)

@@ -11,15 +11,19 @@ import {
 } from '../../base/network/overlay.ts'
 import type { BackendRecord, OverlaySubnetRecord } from '../records/schemas/overlay.ts'
 import { transportTo } from './encryption.ts'
-import { overlayAddressOf, subnetsContaining } from './subnets.ts'
+import { overlayAddressOf, subnetAround, subnetsContaining } from './subnets.ts'
 
-export interface TablesInput {
+export interface MeshInput {
   readonly ownSubnet: OverlaySubnetRecord
   /** The key of this machine's WireGuard device, whether the leader has accepted it yet or not. */
   readonly publicKey: string | undefined
   readonly subnets: readonly OverlaySubnetRecord[]
   /** The address of a machine in its own network; undefined for an unknown machine. */
   readonly addressOf: (machine: string) => string | undefined
+}
+
+export interface PortsInput {
+  readonly machineId: string
   readonly backends: readonly BackendRecord[]
   /** The ports that local programs listen on, in `portKey` format. They are not forwarded to services. */
   readonly listeningPorts: ReadonlySet<string>
@@ -43,7 +47,7 @@ export function findOverlaps(
   const aroundAddress = subnetsContaining([address])
   const networks = routes.filter(({ prefixLength }) => prefixLength >= networkPrefixLengthMin)
   return subnets.filter(({ subnet }) => {
-    const parsed = parseSubnet(subnet)
+    const parsed = networks.length > 0 ? parseSubnet(subnet) : undefined
     return (
       aroundAddress.has(subnet) ||
       networks.some((route) => parsed !== undefined && overlap(route, parsed))
@@ -65,27 +69,29 @@ export function machinesToLeaveOut(
   return new Set(overlaps.flatMap(({ machine, subnet }) => (mayStay(subnet) ? [] : machine)))
 }
 
-/** Undefined while the machine has no IPv4 address. */
-export function tablesFor(input: TablesInput): OverlayTables | undefined {
+/** The machine and its peers. Undefined while the machine has no IPv4 address. */
+export function meshFor(input: MeshInput): Omit<OverlayTables, 'ports'> | undefined {
   const subnets = new Set(input.subnets.map(({ subnet }) => subnet))
   const toMachine = ({ machine, subnet }: OverlaySubnetRecord): OverlayMachine | undefined => {
     // Validate the address: it is self-reported, and becomes part of a command on all other machines.
     const address = input.addressOf(machine) ?? ''
-    if (!/^[\d.]+$/.test(address) || parseIpv4(address) === undefined) return undefined
+    const parsed = parseIpv4(address)
+    if (!/^[\d.]+$/.test(address) || parsed === undefined) return undefined
     // Skip a machine whose address lies in an overlay subnet: the tunnel to it would lead into the overlay itself.
-    if (!subnetsContaining([address]).isDisjointFrom(subnets)) return undefined
+    if (subnets.has(subnetAround(parsed))) return undefined
     return { subnet, overlayAddress: overlayAddressOf(subnet), address }
   }
   const { publicKey } = input
   const own = toMachine(input.ownSubnet)
   const peers = input.subnets
     .filter(({ machine }) => machine !== input.ownSubnet.machine)
-    .flatMap((each) => {
+    .map((each) => {
       const peer = toMachine(each)
-      return peer ? { ...peer, transport: transportTo(each.encryption, publicKey) } : []
+      return peer && Object.assign(peer, { transport: transportTo(each.encryption, publicKey) })
     })
+    .filter((peer) => peer !== undefined)
     .toSorted(byText(({ subnet }) => subnet))
-  return own && { own, publicKey, peers, ports: portRoutes(input) }
+  return own && { own, publicKey, peers }
 }
 
 const byText =
@@ -94,7 +100,11 @@ const byText =
     textOf(a) < textOf(b) ? -1 : Number(textOf(a) > textOf(b))
 
 /** A port never routes to two services, even while its owner changes and the records arrive one by one. */
-function portRoutes({ ownSubnet, backends, listeningPorts }: TablesInput): readonly PortRoute[] {
+export function portRoutes({
+  machineId,
+  backends,
+  listeningPorts,
+}: PortsInput): readonly PortRoute[] {
   const uses = backends.flatMap((backend) =>
     backend.ports.map((port) => ({ backend, port, key: portKey(port) })),
   )
@@ -109,8 +119,7 @@ function portRoutes({ ownSubnet, backends, listeningPorts }: TablesInput): reado
         byText(({ backend }) => `${backend.service} ${backend.address}`),
       )
       // Docker itself publishes the forwarded ports of this machine's containers, so those ports need no route.
-      if (all.some(({ backend }) => backend.isForwarded && backend.machine === ownSubnet.machine))
-        return []
+      if (all.some(({ backend }) => backend.isForwarded && backend.machine === machineId)) return []
       const owner = all[0]?.backend.service
       const ready = all.filter(({ backend }) => backend.service === owner && backend.isReady)
       // Each container answers on the addresses that its own file names. The first route that matches applies.

@@ -355,5 +355,8 @@ export function admissionsByMac(
 }
 
 /** Whether the key may connect to the peer port. The key must belong to a `joined` machine. */
-export const isListedKey = (admission: AdmissionRecord | undefined, keyHash: string): boolean =>
+export const isListedKey = (
+  admission: Pick<AdmissionRecord, 'state' | 'keyHash'> | undefined,
+  keyHash: string,
+): boolean =>
   admission !== undefined && admission.state === 'joined' && admission.keyHash === keyHash

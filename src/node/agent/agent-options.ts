@@ -1,4 +1,5 @@
 /** The options of an agent: the interfaces that it depends on, and facts about its machine. */
+import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
@@ -108,6 +109,5 @@ export interface AgentOptions extends Pick<
   readonly fencer: Fencer
   /** The id of the Raft member on this machine; 0 when there is none. */
   readonly memberId: () => number
-  /** The number of machines that send heartbeats, as far as this machine knows. */
-  readonly machineCount: () => number
+  readonly machines: KnownMachines
 }

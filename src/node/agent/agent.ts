@@ -438,7 +438,7 @@ export class Agent {
       conditions: () => this.#machineConditions.reported,
       bootId: async () => (await this.#hostFacts).bootId,
       memberId: options.memberId,
-      machineCount: options.machineCount,
+      machines: options.machines,
       onRegister: () => this.#registration.request(),
       onDuplicateIdentity: options.onDuplicateIdentity,
       onAcknowledged: (sentMs) => this.#fence.extendDeadline(sentMs),

@@ -5,6 +5,7 @@
  * the acknowledgements, because the leader may have removed the placement while the machine was out of contact.
  */
 import { describeError } from '../../base/errors.ts'
+import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { deadlines, killAllowanceMs } from '../../core/liveness/deadlines.ts'
@@ -38,7 +39,7 @@ export interface FenceOptions {
   readonly store: Pick<StoreAccess, 'range'>
   readonly clock: Clock
   readonly log: Log
-  readonly machineCount: () => number
+  readonly machines: Pick<KnownMachines, 'readyCount'>
   /** Called when containers were fenced, and when the first request to the fencer has succeeded or failed. */
   readonly onChange: () => void
   /**
@@ -90,7 +91,7 @@ export class Fence {
   /** Moves the deadline. Called when a heartbeat that was sent at `sentMs` has been acknowledged. */
   extendDeadline(sentMs: number): void {
     this.#checkDeadline()
-    const { fenceMs } = deadlines(this.#options.machineCount())
+    const { fenceMs } = deadlines(this.#options.machines.readyCount)
     this.#deadlineMs = Math.max(this.#deadlineMs, sentMs + fenceMs)
     this.#isExpired = this.#options.clock.monotonicMs() >= this.#deadlineMs
     if (this.#guarded.size > 0) this.#requestTask.request()

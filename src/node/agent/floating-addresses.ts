@@ -118,9 +118,9 @@ export class FloatingAddresses {
 
   /** Whether the leader has been in touch so recently that it cannot have declared this machine lost. */
   get #isConfirmed(): boolean {
-    const { clock, lastAckedSentAtMs, machineCount } = this.#options
+    const { clock, lastAckedSentAtMs, machines } = this.#options
     const contactMs = Math.max(this.#changedMs, lastAckedSentAtMs() ?? -Infinity)
-    const isRecent = clock.monotonicMs() - contactMs < deadlines(machineCount()).lostMs
+    const isRecent = clock.monotonicMs() - contactMs < deadlines(machines.readyCount).lostMs
     return isRecent && this.#records.revision !== undefined
   }
 

@@ -14,6 +14,8 @@ import type { Consistency, StoreAccess } from '../replica/store-access.ts'
 export interface KeyRange {
   readonly key: string
   readonly rangeEnd: string
+  /** See `WatchRequest`. */
+  readonly isSummary?: boolean
 }
 
 export interface RangeCopy {
@@ -24,7 +26,7 @@ export interface RangeCopy {
    * event loop. The old copy stays in use until the generator has finished.
    */
   resetYielding?(items: readonly KeyValue[], at: Revision): Generator<undefined>
-  /** Applies the changes of one revision. */
+  /** Applies the changes of one revision, or of several with `isSummary`. */
   change(events: readonly StoreEvent[], at: Revision): void
 }
 

@@ -9,7 +9,7 @@
  * stays refused even then.
  */
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
-import { admissions } from '../../core/records/keyspace.ts'
+import { keySummaries } from '../../core/records/summaries.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
 import type { KeyStatus, PeerIdentity } from '../../ports/network/streams.ts'
@@ -23,7 +23,7 @@ export const removedKeysMax = 10_000
 
 export class ListedKeys implements RangeCopy {
   /** The records that `follow` (`node/cluster-state/follow.ts`) copies to this object. */
-  readonly range = admissions.range
+  readonly range = keySummaries.range
   readonly #isUpToDate: () => boolean
   readonly #onRemoved: () => void
   /** Keyed by machine id. */
@@ -53,6 +53,10 @@ export class ListedKeys implements RangeCopy {
     if (this.#listed.get(machineId)?.keyHash === keyHash) return 'listed'
     if (this.#removed.has(keyHash)) return 'refused'
     return this.#hasList && this.#isUpToDate() ? 'refused' : 'unknown'
+  }
+
+  keyOf(machineId: string): string | undefined {
+    return this.#listed.get(machineId)?.keyHash
   }
 
   /**
@@ -85,10 +89,11 @@ export class ListedKeys implements RangeCopy {
   }
 
   change(events: readonly StoreEvent[], at: number): void {
-    if (at <= this.#revision) return
-    this.#revision = at
+    const known = this.#revision
+    this.#revision = Math.max(known, at)
     let hasRemoved = false
     for (const event of events) {
+      if ((event.kind === 'put' ? event.item.modRevision : event.revision) <= known) continue
       const isRemoved =
         event.kind === 'put' ? this.#setKey(event.item) : this.#unlist(machineIdOf(event.key))
       hasRemoved = isRemoved || hasRemoved
@@ -98,9 +103,9 @@ export class ListedKeys implements RangeCopy {
 
   /** Applies an admission record. Returns true if this removes or replaces a listed key. */
   #setKey(item: KeyValue): boolean {
-    const admission = admissions.read(item)?.value
+    const admission = keySummaries.read(item)?.value
     if (admission === undefined) return false
-    const { machineId, keyHash, roleCeiling } = admission
+    const [machineId, { keyHash, roleCeiling }] = [machineIdOf(item.key), admission]
     const before = this.#listed.get(machineId)?.keyHash
     if (!isListedKey(admission, keyHash)) return this.#unlist(machineId)
     const isReplaced = before !== undefined && before !== keyHash && this.#unlist(machineId)
@@ -120,4 +125,4 @@ export class ListedKeys implements RangeCopy {
   }
 }
 
-const machineIdOf = (key: string): string => admissions.partsOf(key)[0] ?? ''
+const machineIdOf = (key: string): string => key.slice(keySummaries.prefix.length)

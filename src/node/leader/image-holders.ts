@@ -1,6 +1,6 @@
 /**
  * The leader's list of the machines that have each container image. It is derived from the unit states, which agents
- * repeat every ten seconds. It is never stored, because a new leader gets the same reports.
+ * repeat at least every five minutes. It is never stored, because a new leader gets the same reports.
  */
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'

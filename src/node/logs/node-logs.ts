@@ -8,7 +8,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
 import { parseSyslogServer } from '../../base/logs/syslog.ts'
 import { clusterSettings, placements } from '../../core/records/keyspace.ts'
-import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { MachineSummary } from '../../core/records/summaries.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/files/disk.ts'
@@ -68,7 +68,7 @@ export interface LogsCluster {
   readonly store: StoreAccess
   readonly connections: Pick<PeerConnections, 'callStreamTo' | 'hasCallStreamTo' | 'openTransferTo'>
   knownMembers(): readonly { readonly machineId: string }[]
-  machine(id: string): MachineRecord | undefined
+  machine(id: string): MachineSummary | undefined
 }
 
 export interface NodeLogsOptions {
@@ -260,7 +260,7 @@ export class NodeLogs implements LogAccess {
 
   /**
    * The members to which copies may be sent. Connected members come first, because each new connection costs the member
-   * extra pings. Apart from that, the order differs between machines, to spread the load.
+   * a handshake. Apart from that, the order differs between machines, to spread the load.
    */
   #candidates(): readonly string[] {
     const { machineId, core } = this.#options

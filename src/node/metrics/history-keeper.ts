@@ -249,7 +249,7 @@ export class HistoryKeeper implements MetricsHistory {
       if (typeof cpuCores !== 'number' || typeof memoryBytes !== 'number') return
       machines.push({ machine: id, cpuCores, memoryBytes })
     })
-    return { atMs, machines }
+    return { atMs, machines: machines.toSorted((a, b) => (a.machine < b.machine ? -1 : 1)) }
   }
 
   /**

@@ -11,7 +11,7 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
-import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { MachineSummary } from '../../core/records/summaries.ts'
 import type { ImageArchives } from '../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -73,7 +73,8 @@ interface ClusterAccess {
   readonly connections: Pick<PeerConnections, 'openTransferTo'>
   readonly forwarder: Pick<Forwarder, 'callLeader'>
   readonly leaderControllers: { readonly imageHolders: ImageHolders } | undefined
-  machine(id: string): MachineRecord | undefined
+  machine(id: string): MachineSummary | undefined
+  isRestrictedMachine(id: string): boolean
   isRestrictedWorker(peer: Pick<PeerIdentity, 'machineId' | 'keyHash' | 'roleCeiling'>): boolean
 }
 
@@ -256,22 +257,17 @@ export class PeerImages {
     return (
       source.status === 'ready' &&
       source.architecture === receiver.architecture &&
-      !this.#isRestricted(source) &&
+      !this.#options.core().isRestrictedMachine(sourceId) &&
       Object.entries(source.metadata).every(
         ([label, value]) => !isRestrictedLabel(label) || receiver.metadata[label] === value,
       )
     )
   }
 
-  #isRestricted({ id, keyHash, roleCeiling }: MachineRecord): boolean {
-    return this.#options.core().isRestrictedWorker({ machineId: id, keyHash, roleCeiling })
-  }
-
   /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units uses the image. */
   async #requireMayRead(name: string, machineId: string): Promise<void> {
     const core = this.#options.core()
-    const machine = core.machine(machineId)
-    if (machine !== undefined && !this.#isRestricted(machine)) return
+    if (!core.isRestrictedMachine(machineId)) return
     for await (const unit of startableUnits(core.store, machineId)) {
       if (normalizeImageName(unitFileOf(unit).image) === name) return
       const pin = name.includes('@') ? await readPinnedImage(core.store, unit) : undefined

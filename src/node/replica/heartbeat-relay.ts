@@ -1,8 +1,8 @@
 /**
  * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It forwards them
  * to the leader in one message (a *frame*) every 50 ms, and returns the leader's verdicts (`ok`, or `register` again)
- * to the agents. A heartbeat with unit states is forwarded at once, unless other states were forwarded within the last
- * 50 ms.
+ * to the agents. An urgent heartbeat is forwarded at once, unless another was within the last 50 ms. It has unit states, or comes
+ * after a gap in the acknowledgements, when a fencing deadline may be near.
  *
  * The machines of a frame share its fate, so no heartbeat may be able to fail it. `acceptHeartbeat` bounds each
  * heartbeat, each machine has its own limit of unanswered heartbeats, and a full frame is sent early.
@@ -38,6 +38,7 @@ import { notLeaderError } from './errors.ts'
 import { HeartbeatDecoder } from './repeated-heartbeats.ts'
 
 const relayIntervalMs = 50
+const urgentGapMs = 1000
 /**
  * How long a voter waits for the leader's verdicts. Agents send their next heartbeats well before this time is up.
  */
@@ -68,6 +69,7 @@ interface PendingHeartbeat {
   readonly receivedAtMs: number
   readonly from: string | undefined
   readonly heartbeat: Heartbeat
+  readonly isUrgent: boolean
   readonly resolve: (response: AgentHeartbeatResponse) => void
   readonly reject: (error: Error) => void
 }
@@ -75,6 +77,8 @@ interface PendingHeartbeat {
 interface LastHeartbeat {
   readonly heartbeat: Heartbeat
   readonly atMs: number
+  /** When this voter last passed on the verdict `ok`. */
+  okAtMs: number
   /** The peer of the connection that carried the heartbeat; undefined for the agent on this machine. */
   readonly peer: PeerIdentity | undefined
 }
@@ -108,8 +112,8 @@ export class HeartbeatRelay {
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
   /** The timer for the next frame. Invariant: it is defined if and only if heartbeats are waiting. */
   #next: { readonly timer: Timer; readonly dueMs: number } | undefined
-  /** When the last frame with unit states was sent. */
-  #reportsRelayedMs = -Infinity
+  /** When the last frame with an urgent heartbeat was sent. */
+  #urgentRelayedMs = -Infinity
 
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
@@ -165,12 +169,14 @@ export class HeartbeatRelay {
     if (droppedReports > 0 && this.#warnings.take(receivedAtMs))
       log.warn('dropped unit states that are invalid or too large', { machine, droppedReports })
     this.table.record(machine, receivedAtMs, heartbeatStatus(heartbeat, receivedAtMs))
-    this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, peer })
+    const { okAtMs = -Infinity } = this.#lastHeartbeats.get(machine) ?? {}
+    this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, okAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
-    const intervalStartMs = hasReports(heartbeat) ? this.#reportsRelayedMs : receivedAtMs
+    const isUrgent = heartbeat.reports.length > 0 || receivedAtMs - okAtMs > urgentGapMs
+    const intervalStartMs = isUrgent ? this.#urgentRelayedMs : receivedAtMs
     this.#scheduleRelay(intervalStartMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ machine, receivedAtMs, from, heartbeat, resolve, reject })
+      this.#waiting.push({ machine, receivedAtMs, from, heartbeat, isUrgent, resolve, reject })
       this.#waitingReportBytes += reportBytes
       const isFull = this.#waiting.length >= maxHeartbeatsPerRelay
       if (isFull || this.#waitingReportBytes >= frameReportBytesMax) void this.#relay()
@@ -242,7 +248,7 @@ export class HeartbeatRelay {
     this.#next?.timer.cancel()
     this.#next = undefined
     const nowMs = this.#options.clock.monotonicMs()
-    if (waiting.some(({ heartbeat }) => hasReports(heartbeat))) this.#reportsRelayedMs = nowMs
+    if (waiting.some(({ isUrgent }) => isUrgent)) this.#urgentRelayedMs = nowMs
     const heartbeats = waiting.map(({ machine, receivedAtMs, from, heartbeat }) => ({
       machine,
       ageMs: nowMs - receivedAtMs,
@@ -251,8 +257,9 @@ export class HeartbeatRelay {
     }))
     try {
       const { term, verdicts, duplicates = [] } = await this.#sendToLeader(heartbeats)
-      waiting.forEach(({ resolve, reject }, at) => {
-        const verdict = verdicts[at]
+      waiting.forEach(({ machine, resolve, reject }, at) => {
+        const [verdict, last] = [verdicts[at], this.#lastHeartbeats.get(machine)]
+        if (verdict === 'ok' && last !== undefined) last.okAtMs = nowMs
         if (verdict === undefined)
           reject(new JangadaError('JGD_INTERNAL', 'the leader did not answer this heartbeat'))
         else
@@ -298,8 +305,6 @@ export class HeartbeatRelay {
     return handle(heartbeats)
   }
 }
-
-const hasReports = ({ reports }: Heartbeat): boolean => reports.length > 0
 
 const notMemberError = (): JangadaError =>
   new JangadaError('JGD_UNREACHABLE', 'this machine is not a member; send heartbeats to voters')

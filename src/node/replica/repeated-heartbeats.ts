@@ -17,9 +17,10 @@ export class HeartbeatEncoder {
   ): Promise<T> {
     const { position, wallMs, reports, ...rest } = heartbeat
     const last = this.#last.get(connection)
-    const sent = { news: position.run + JSON.stringify(rest), isAnswered: false }
+    const news = position.run + JSON.stringify(rest)
+    const sent = last?.news === news ? last : { news, isAnswered: false }
     this.#last.set(connection, sent)
-    const isRepeated = last?.isAnswered === true && last.news === sent.news && reports.length === 0
+    const isRepeated = sent.isAnswered && reports.length === 0
     const response = await call(isRepeated ? [position.sequence, wallMs] : heartbeat)
     sent.isAnswered = true
     return response

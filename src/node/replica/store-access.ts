@@ -85,6 +85,8 @@ export interface WatchRequest {
   readonly key: string
   readonly rangeEnd?: string
   readonly fromRevision: Revision
+  /** The caller needs only `core/records/summaries.ts`. A batch may then have the events of several revisions, in their order. */
+  readonly isSummary?: boolean
 }
 
 /**

@@ -21,6 +21,7 @@ const rangeSchema = Type.Object({
   limit: Type.Optional(natural),
   revision: Type.Optional(natural),
   keysOnly: Type.Optional(Type.Boolean()),
+  isSummary: Type.Optional(Type.Boolean()),
 })
 
 /** `command` is encoded as in the log (`core/store/command-codec`), and is validated when it is decoded. */
@@ -44,6 +45,7 @@ const watchSchema = Type.Object({
   key: bound,
   rangeEnd: Type.Optional(bound),
   fromRevision: natural,
+  isSummary: Type.Optional(Type.Boolean()),
 })
 
 const leaseSchema = Type.Object({
@@ -99,7 +101,7 @@ export function checkPropose(body: unknown): ProposeCall {
 }
 
 export interface RangeCall {
-  readonly request: RangeRequest
+  readonly request: RangeRequest & Pick<WatchRequest, 'isSummary'>
   readonly consistency: Consistency
   readonly atLeast: number
 }

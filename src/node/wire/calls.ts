@@ -1,7 +1,8 @@
 /**
  * RPC in both directions on one stream: a call has one response, and a streaming call has many items. The side that
  * sends the items may be at most `streamingWindow` items ahead of the side that reads
- * them. Pings detect a silent peer, because a machine that lost its power sends no FIN.
+ * them. Pings detect a silent peer, because a machine that lost its power sends no FIN. A stream without requests
+ * *rests*: it pings only to stay open, and `wake` checks it before its next use.
  */
 import { Packr } from 'msgpackr/pack'
 import { assert } from '../../base/assert.ts'
@@ -25,6 +26,8 @@ const shortResponseBytes = 65_536
 const checkEveryMs = { opened: 250, accepted: 3000 }
 /** No ping is sent if both sides have sent something within this time. So the heartbeats of an agent replace its pings. */
 const quietMs = 300
+/** A resting stream sends a ping after this time, which is below the peer's `idleTimeoutMs`. */
+const restMs = 11_000
 /**
  * `closeAfterResponses` closes the stream after this time. That is enough, because a committed write is answered within
  * a round trip.
@@ -38,8 +41,10 @@ export interface CallStreamOptions {
   readonly idleTimeoutMs: number
   /** Only the side that has opened the stream sends pings. That is the default. */
   readonly side?: 'opened' | 'accepted'
-  /** The stream is closed when it has had no request for this long. By default it stays open. */
+  /** The stream is closed when it has had no request for this long. By default it stays open, and never rests. */
   readonly unusedMsMax?: number
+  /** Multiplies `idleTimeoutMs` and the time between pings. */
+  readonly timeScale?: (() => number) | undefined
   readonly onClose?: (cause: Error | undefined) => void
 }
 
@@ -106,9 +111,13 @@ export class CallStream {
   readonly #incoming = new Map<number, IncomingStreamingCall | 'call'>()
   #nextId = 1
   #receivedAtMs: number
-  /** For how long this process has stalled since `#receivedAtMs`. */
+  /** For how long this process has stalled or this stream has rested since `#receivedAtMs`. */
   #stalledMs = 0
   #sentAtMs: number
+  /** Whether the peer has sent something after this side's last frame. */
+  #isAnswered = true
+  #waking: PromiseWithResolvers<void> | undefined
+  readonly #timeScale: () => number
   #checkTimer: Timer | undefined
   #closed = false
   /** When this side last began a call, or saw a request in flight. */
@@ -127,6 +136,7 @@ export class CallStream {
       onClose,
     } = options
     this.#side = side
+    this.#timeScale = options.timeScale ?? (() => 1)
     this.#unusedMsMax = unusedMsMax
     this.#idleTimeoutMs = idleTimeoutMs
     this.#methods = methods
@@ -157,6 +167,19 @@ export class CallStream {
   /** Whether the stream is open, and the peer has not missed a ping. */
   get isResponsive(): boolean {
     return !this.#closed && this.#clock.monotonicMs() - this.#receivedAtMs < 2 * quietMs
+  }
+
+  /** See `Stream.endedByPeer`. */
+  get endedByPeer(): boolean {
+    return this.#stream.endedByPeer
+  }
+
+  /** Resolves when the peer is known to have been there within `idleTimeoutMs`, or the stream has closed. */
+  wake(): Promise<void> | undefined {
+    const silentMs = this.#clock.monotonicMs() - this.#receivedAtMs
+    if (this.#closed || silentMs <= this.#idleTimeoutMs * this.#timeScale()) return undefined
+    if (this.#isAnswered) this.#write(pingFrame)
+    return (this.#waking ??= Promise.withResolvers()).promise
   }
 
   /**
@@ -256,12 +279,18 @@ export class CallStream {
 
   #receive(bytes: Uint8Array): void {
     const nowMs = this.#clock.monotonicMs()
-    // Any bytes count as a ping, because the peer's pings may be queued behind a long request.
-    if (this.#side === 'accepted' && nowMs - this.#sentAtMs >= quietMs) this.#write(pingFrame)
-    if (this.#lastResponsesTimer !== undefined) return
+    const isIgnored = this.#lastResponsesTimer !== undefined
+    const frames = isIgnored ? [] : this.#reader.push(bytes)
+    // Any bytes count as a ping, because the peer's pings may be queued behind them. A lone request gets its response.
+    const isLoneRequest = frames?.length === 1 && frames[0]?.kind === frameKind.request
+    if (this.#side === 'accepted' && nowMs - this.#sentAtMs >= quietMs && !isLoneRequest)
+      this.#write(pingFrame)
+    if (isIgnored) return
     this.#receivedAtMs = nowMs
     this.#stalledMs = 0
-    const frames = this.#reader.push(bytes)
+    this.#isAnswered = true
+    this.#waking?.resolve()
+    this.#waking = undefined
     if (frames === undefined) {
       this.#stream.close()
       return
@@ -446,11 +475,13 @@ export class CallStream {
 
   #write(frame: Uint8Array): void {
     this.#sentAtMs = this.#clock.monotonicMs()
+    this.#isAnswered = false
     this.#stream.write(frame)
   }
 
   #scheduleCheck(): void {
-    const delayMs = untilTickMs(this.#clock, checkEveryMs[this.#side])
+    const scale = this.#timeScale()
+    const delayMs = untilTickMs(this.#clock, Math.round(checkEveryMs[this.#side] * scale))
     const dueMs = this.#clock.monotonicMs() + delayMs
     this.#checkTimer = this.#clock.after(delayMs, () => {
       if (this.#closed) return
@@ -459,14 +490,18 @@ export class CallStream {
       const silentMs = nowMs - this.#receivedAtMs
       // If this timer is late, the process has stalled and could not read what the peer sent meanwhile.
       this.#stalledMs += nowMs - dueMs
+      const isResting =
+        isIdle && silentMs >= quietMs * scale && this.#isAnswered && this.#unusedMsMax < Infinity
+      if (isResting) this.#stalledMs = silentMs
       if (!isIdle) this.#usedAtMs = nowMs
       const isUnused = isIdle && nowMs - this.#usedAtMs >= this.#unusedMsMax
-      if (silentMs - this.#stalledMs > this.#idleTimeoutMs || isUnused) {
+      if (silentMs - this.#stalledMs > this.#idleTimeoutMs * scale || isUnused) {
         this.#stream.close()
         return
       }
       // This side also sends pings while it receives a long response, or the peer would close the stream as silent.
-      const isQuiet = Math.max(silentMs, nowMs - this.#sentAtMs) >= quietMs
+      const isQuiet =
+        Math.max(silentMs, nowMs - this.#sentAtMs) >= (isResting ? restMs : quietMs * scale)
       if (isQuiet && this.#side === 'opened') this.#write(pingFrame)
       this.#scheduleCheck()
     })
@@ -475,6 +510,7 @@ export class CallStream {
   #streamClosed(cause: Error | undefined): void {
     if (this.#closed) return
     this.#closed = true
+    this.#waking?.resolve()
     this.#checkTimer?.cancel()
     this.#lastResponsesTimer?.cancel()
     for (const call of this.#outgoing.values()) {

@@ -39,7 +39,7 @@ const idleTimeoutsMs = {
   accepted: 15_000,
   transfer: 15_000,
 }
-/** A cached call stream without requests is closed after this time, because its pings cost more than a new handshake. */
+/** A cached call stream without requests is closed after this time. */
 const unusedMsMax = 45_000
 /**
  * How long `probeKernel` waits for a response. Machines of one cluster are a few milliseconds apart, and a
@@ -69,6 +69,8 @@ export interface PeerConnectionsOptions {
   /** The machine that a member belongs to, or undefined if not yet known. A member never changes its machine. */
   readonly machineOf: (id: MemberId) => string | undefined
   readonly addresses: AddressBook
+  /** See `timeScale` in `core/liveness/deadlines.ts`. The default is 1. */
+  readonly timeScale?: () => number
   readonly methods: CallMethods
   /** A restricted worker was admitted without the right to become a member, so its consensus streams are refused. */
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
@@ -138,12 +140,21 @@ export class PeerConnections {
    */
   callStreamTo(machine: string): Promise<CallStream> {
     const existing = this.#callStreams.get(machine)
-    if (existing !== undefined) return existing
+    if (existing !== undefined) return this.#awake(machine, existing)
     const failure = this.#recentFailures.get(machine)
     if (failure !== undefined && this.#options.clock.monotonicMs() < failure.retryAtMs) {
       return Promise.reject(failure.error)
     }
     return this.#storeCallStream(machine, this.#connect(machine, 'calls', 0))
+  }
+
+  async #awake(machine: string, existing: Promise<CallStream>): Promise<CallStream> {
+    const calls = await existing
+    await calls.wake()
+    if (!calls.closed) return calls
+    // A machine that has rebooted resets the connection.
+    if (calls.endedByPeer) return this.callStreamTo(machine)
+    throw unreachableError(this.#addressText(machine), 'it has stopped answering')
   }
 
   /** Whether `callStreamTo` would need no new connection. */
@@ -239,6 +250,7 @@ export class PeerConnections {
       clock,
       idleTimeoutMs: idleTimeoutsMs.opened,
       unusedMsMax,
+      timeScale: this.#options.timeScale,
       onClose: forget,
     }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs

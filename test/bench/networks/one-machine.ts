@@ -4,6 +4,7 @@
  *
  * The store is a list in this process. As a member does for a worker, it sends each watch only the changes in its range.
  */
+import { followMachines } from '../../support/known-machines.ts'
 import { execFileSync } from 'node:child_process'
 import { EventEmitter, on } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -246,7 +247,7 @@ function start(): MachineOverlay {
       })),
   )
   return new MachineOverlay({
-    ...{ ...shared, names },
+    ...{ ...shared, names, machines: followMachines(shared) },
     ...{
       lastAckedSentAtMs: () => undefined,
       usedMachines: () => new Set<string>(),

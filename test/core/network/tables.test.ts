@@ -1,11 +1,7 @@
 import t from 'tap'
 import { parseSubnet } from '../../../src/base/network/ipv4.ts'
-import {
-  findOverlaps,
-  machinesToLeaveOut,
-  tablesFor,
-  type TablesInput,
-} from '../../../src/core/network/tables.ts'
+import { findOverlaps, machinesToLeaveOut } from '../../../src/core/network/tables.ts'
+import { tablesFor, type TablesInput } from './whole-tables.ts'
 import type { BackendRecord } from '../../../src/core/records/schemas/overlay.ts'
 
 const own = { v: 1, machine: 'a', subnet: '10.192.0.0/22' } as const

@@ -5,7 +5,7 @@
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
+import { tablesFor, type TablesInput } from '../../core/network/whole-tables.ts'
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 import type { EncryptionSetup } from '../../../src/ports/network/overlay.ts'
 

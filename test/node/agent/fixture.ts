@@ -1,6 +1,7 @@
 /**
  * One machine in simulated time: its agent, its engine, a store, and voters whose responses the test controls.
  */
+import { KnownMachines } from '../../../src/node/cluster-state/known-machines.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../../src/base/ids.ts'
@@ -161,7 +162,7 @@ export class AgentFixture {
       resultDirectories: this.engine.resultDirectories,
       jobReports: { send: async () => undefined, isNeeded: async () => false },
       memberId: () => 1,
-      machineCount: () => 3,
+      machines: new KnownMachines(),
     })
   }
 

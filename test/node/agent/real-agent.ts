@@ -1,4 +1,5 @@
 /** An agent in the test's process, for the Docker engine of a rack's host. */
+import { KnownMachines } from '../../../src/node/cluster-state/known-machines.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { clusterId } from '../../../src/base/ids.ts'
 import { unknownSecretError } from '../../../src/core/trust/secret-access.ts'
@@ -74,6 +75,6 @@ export const realAgent = (
     secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),
     heartbeats: { targets: () => [], send: () => Promise.reject(new Error('no voter')) },
     memberId: () => 0,
-    machineCount: () => 1,
+    machines: new KnownMachines(),
     ...options,
   })

@@ -278,6 +278,7 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   const peers = await connectedPeers(noMethods)
   const { time, network, calls, client } = peers
   const transfer = await time.runUntilSettled(client.openTransferTo('a'.repeat(32)), 5000)
+  calls.call('any', {}, 10_000).catch(() => undefined)
   await stall(peers, '10.0.0.1', 5000)
   t.notOk(transfer.closed)
   t.ok(calls.closed, 'other calls fail over to the next machine')
@@ -285,6 +286,20 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   await time.runFor(20_000)
   t.ok(transfer.closed, 'the transfer does end when its source loses power')
 })
+
+t.test(
+  'a connection that has rested is checked, so that no call to a dead peer has an unknown outcome',
+  async (t) => {
+    const { time, network, calls, client } = await connectedPeers(noMethods)
+    const reuse = () => time.runUntilSettled(client.callStreamTo('a'.repeat(32)), 1500)
+    await time.runFor(30_000)
+    t.equal(await reuse(), calls)
+    network.powerOff('10.0.0.1')
+    await time.runFor(3000)
+    t.notOk(calls.closed, 'it has sent no ping')
+    await t.rejects(reuse(), { code: 'JGD_UNREACHABLE' })
+  },
+)
 
 t.test('a connection stays open while it is used, and is closed when it is not', async (t) => {
   const { time, calls, client } = await connectedPeers({

@@ -137,7 +137,7 @@ export const settlePromises = (): Promise<void> => new Promise(setImmediate)
  * Node has deprecated this function without a replacement. The simulation still uses it, because waiting for
  * `process.nextTick` after each event takes a tenth of an idle simulation's time.
  */
-const runMicrotasks = Reflect.get(process, '_tickCallback') as () => void
+export const runMicrotasks = Reflect.get(process, '_tickCallback') as () => void
 
 const resolved = Promise.resolve()
 

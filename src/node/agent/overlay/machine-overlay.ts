@@ -3,6 +3,7 @@
  * up to date, and starts the name server. Nothing is changed until the leader has given
  * the machine a subnet. While the cluster is unreachable, the last known tables stay in use.
  */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
@@ -12,15 +13,19 @@ import type { ActiveCondition } from '../../../core/conditions/active-condition.
 import { overlapCondition } from '../../../core/conditions/overlay.ts'
 import { asSeenLocally, type LocalView } from '../../../core/network/local-view.ts'
 import { assignSubnets } from '../../../core/network/subnets.ts'
-import { findOverlaps, machinesToLeaveOut, tablesFor } from '../../../core/network/tables.ts'
 import {
-  backends,
-  clusterSettings,
-  floatingAddresses,
-  machines,
-  overlaySubnets,
-} from '../../../core/records/keyspace.ts'
-import type { EncryptionRecord } from '../../../core/records/schemas/overlay.ts'
+  findOverlaps,
+  machinesToLeaveOut,
+  meshFor,
+  portRoutes,
+} from '../../../core/network/tables.ts'
+import { backends, clusterSettings, floatingAddresses } from '../../../core/records/keyspace.ts'
+import { subnetSummaries } from '../../../core/records/summaries.ts'
+import type { KnownMachines } from '../../cluster-state/known-machines.ts'
+import type {
+  EncryptionRecord,
+  OverlaySubnetRecord,
+} from '../../../core/records/schemas/overlay.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -34,7 +39,12 @@ import { applyEveryMs } from './local-networks.ts'
 import type { NameService } from './name-service.ts'
 import { PeerProbes, type PeerProbesOptions } from './peer-probes.ts'
 import { assertPresent } from '../../../base/assert.ts'
-import { broadcastAddress, formatIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
+import {
+  broadcastAddress,
+  formatIpv4,
+  parseSubnet,
+  type Subnet,
+} from '../../../base/network/ipv4.ts'
 
 /** How often to check the kernel's tables and the ports that local programs listen on. */
 const checkEveryMs = 5000
@@ -43,12 +53,16 @@ const checkEveryMs = 5000
  */
 const encryptionRetryMs = 30_000
 
+/** Applying a change of the peers takes longer the more there are, so further changes wait this long for each peer. */
+const pauseMsPerPeer = 3
+
 const notReadyYet = 'this machine is still joining it'
 
 export interface MachineOverlayOptions extends PeerProbesOptions {
   readonly machineId: MachineId
   readonly address: () => string
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
+  readonly machines: KnownMachines
   readonly overlay: OverlayDevice
   readonly log: Log
   readonly view: () => LocalView
@@ -67,10 +81,23 @@ export type OverlayStatus =
 export class MachineOverlay {
   readonly #options: MachineOverlayOptions
   readonly #task = new CoalescedTask(() => this.#update())
-  readonly #subnets = new RecordView(overlaySubnets, () => this.#task.request())
-  readonly #machines = new RecordView(machines, () => this.#task.request())
+  readonly #peersChanged: CoalescedTask = new CoalescedTask(() => {
+    this.#peersVersion += 1
+    this.#task.request()
+    return sleep(
+      this.#options.clock,
+      this.#subnets.items.size * pauseMsPerPeer,
+      this.#options.signal,
+    )
+  })
+  #peersVersion = 0
+  /** What was computed from all peers, and from which inputs. The other work does not grow with the cluster. */
+  #computed: { readonly inputs: unknown; readonly mesh: ReturnType<typeof meshFor> } | undefined
+  #overlapping: ReadonlySet<string> = new Set()
+  readonly #subnets = new RecordView(subnetSummaries, () => this.#peersChanged.request())
   readonly #backends = new RecordView(backends, () => this.#task.request())
   readonly #probes: PeerProbes
+  #probedPeers: readonly OverlayPeer[] | undefined
   #overlapCondition: ActiveCondition | undefined
   readonly #floating = new RecordView(floatingAddresses, () => this.#task.request())
   #isWatchingRecords = false
@@ -93,7 +120,7 @@ export class MachineOverlay {
 
   /** Runs until the signal aborts. Never rejects. */
   run(): Promise<void> {
-    return follow({ ...this.#options, range: overlaySubnets.range, copy: this.#subnets })
+    return follow({ ...this.#options, range: subnetSummaries.range, copy: this.#subnets })
   }
 
   get status(): OverlayStatus {
@@ -123,7 +150,7 @@ export class MachineOverlay {
     const { machineId, facts, clock, log, signal, onEvent } = this.#options
     if (signal.aborted || this.#subnets.items.size === 0) return
     if (!this.#isWatchingRecords) void this.#watchRecordsAndCheck()
-    const views = [this.#machines, this.#backends, this.#floating]
+    const views = [this.#options.machines, this.#backends, this.#floating]
     if (views.some(({ revision }) => revision === undefined)) return
     try {
       if (this.#subnets.get(machineId) === undefined) await this.#explainMissingSubnet()
@@ -149,10 +176,10 @@ export class MachineOverlay {
     const { machineId, store } = this.#options
     // If the store does not answer, the next periodic check tries again.
     const settings = await readLocalRecord(store, clusterSettings, 'cluster').catch(() => undefined)
-    if (settings === undefined || this.#machines.get(machineId) === undefined) return
+    if (settings === undefined || this.#options.machines.get(machineId) === undefined) return
     const range = settings.value.overlayRange ?? defaults.overlayRange
     const current = new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet]))
-    const { values: all } = this.#machines
+    const { values: all } = this.#options.machines
     // This machine does not follow the virtual addresses. They are at the top of the range.
     const virtualAddresses = [
       formatIpv4(broadcastAddress(assertPresent(parseSubnet(range), 'the range'))),
@@ -173,7 +200,7 @@ export class MachineOverlay {
   async #watchRecordsAndCheck(): Promise<void> {
     const { clock, signal } = this.#options
     this.#isWatchingRecords = true
-    void follow({ ...this.#options, range: machines.range, copy: this.#machines })
+    this.#options.machines.listeners.add(() => this.#peersChanged.request())
     void follow({ ...this.#options, range: backends.range, copy: this.#backends })
     void this.#probes.run()
     void follow({ ...this.#options, range: floatingAddresses.range, copy: this.#floating })
@@ -185,7 +212,7 @@ export class MachineOverlay {
   }
 
   async #apply(): Promise<void> {
-    const { machineId, overlay, address, log, prepareBridges, view } = this.#options
+    const { machineId, overlay, log, prepareBridges, view } = this.#options
     const isPeriodicCheck = this.#isCheckDue
     this.#isCheckDue = false
     if (isPeriodicCheck && !(await overlay.isIntact())) {
@@ -198,41 +225,53 @@ export class MachineOverlay {
       if (this.#encryption === undefined) throw error
       setupError = error
     })
-    const overlapping = await this.#findMachinesToLeaveOut()
-    this.#options.avoid('unreachableMachines', overlapping)
+    const mesh = await this.#currentMesh()
     const all = asSeenLocally(this.#backends.values, view())
     const listeningPorts = await this.#takenPorts(
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),
       isPeriodicCheck,
     )
-    const addressOf = (id: string): string | undefined =>
-      id === machineId ? address() : this.#machines.get(id)?.value.address
-    const subnets = this.#subnets.values.filter(({ machine }) => !overlapping.has(machine))
-    const own = subnets.find(({ machine }) => machine === machineId)
-    const publicKey = this.#encryption?.publicKey
-    const tables =
-      own &&
-      tablesFor({ ownSubnet: own, publicKey, subnets, addressOf, backends: all, listeningPorts })
-    if (tables !== undefined) {
+    if (mesh !== undefined) {
+      const tables = { ...mesh, ports: portRoutes({ machineId, backends: all, listeningPorts }) }
       const floating = this.#floating.values.map((each) => each.address).toSorted()
       await overlay.apply(
         floating.length === 0 ? tables : { ...tables, floatingAddresses: floating },
       )
-      this.#setPeersToProbe(tables.peers)
+      if (mesh.peers !== this.#probedPeers) this.#setPeersToProbe(mesh.peers)
       await this.#options.names.serve(tables.own.subnet)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
       if (isPeriodicCheck) prepareBridges()
     }
     if (setupError !== undefined) throw setupError
-    if (!overlapping.has(machineId)) return
+    if (!this.#overlapping.has(machineId)) return
     const message = `its subnet overlaps another network; choose other addresses with "jangada cluster set overlay-range=…"`
     throw new JangadaError('JGD_CONFLICT', message)
   }
 
+  async #currentMesh(): Promise<ReturnType<typeof meshFor>> {
+    const { machineId, machines, overlay, address } = this.#options
+    const [routes, publicKey] = [await overlay.otherRoutes(), this.#encryption?.publicKey]
+    const inputs = { routes, publicKey, address: address(), peers: this.#peersVersion }
+    if (!this.#overlapCondition && sameJson(inputs, this.#computed?.inputs))
+      return this.#computed?.mesh
+    this.#overlapping = await this.#findMachinesToLeaveOut(routes)
+    this.#options.avoid('unreachableMachines', this.#overlapping)
+    const addresses = new Map(machines.values.map((each) => [each.id, each.address])).set(
+      machineId,
+      inputs.address,
+    )
+    const subnets = this.#subnets.values.filter(({ machine }) => !this.#overlapping.has(machine))
+    const ownSubnet = subnets.find(({ machine }) => machine === machineId)
+    const mesh =
+      ownSubnet && meshFor({ ownSubnet, publicKey, subnets, addressOf: (id) => addresses.get(id) })
+    this.#computed = { inputs, mesh }
+    return mesh
+  }
+
   /** Packets to the containers of these machines would go to another network. */
-  async #findMachinesToLeaveOut(): Promise<ReadonlySet<string>> {
+  async #findMachinesToLeaveOut(routes: readonly Subnet[]): Promise<ReadonlySet<string>> {
     const { overlay, address, facts } = this.#options
-    const overlaps = findOverlaps(this.#subnets.values, await overlay.otherRoutes(), address())
+    const overlaps = findOverlaps(this.#subnets.values, routes, address())
     const subnets = overlaps.map(({ subnet }) => subnet)
     this.#overlapCondition = subnets.length > 0 ? overlapCondition(subnets, facts.name) : undefined
     if (subnets.length === 0) return new Set()
@@ -241,24 +280,28 @@ export class MachineOverlay {
 
   /** A machine that is lost, or has not reported its encryption and so is still joining, need not answer. */
   #setPeersToProbe(peers: readonly OverlayPeer[]): void {
+    this.#probedPeers = peers
     const joined = this.#subnets.values.filter(({ encryption }) => encryption !== undefined)
     const ids = new Map(joined.map(({ subnet, machine }) => [subnet, machine]))
     this.#probes.setPeers(peers, ({ subnet }) => {
       const id = ids.get(subnet)
-      const record = id === undefined ? undefined : this.#machines.get(id)?.value
+      const record = id === undefined ? undefined : this.#options.machines.get(id)?.value
       return record?.status === 'ready' ? record : undefined
     })
   }
 
+  readonly #keysOfOthers = memoize((all: readonly OverlaySubnetRecord[]) => {
+    const others = all.filter(({ machine }) => machine !== this.#options.machineId)
+    return new Set(
+      others.map(({ encryption }) => encryption?.publicKey).filter((key) => key !== undefined),
+    )
+  })
+
   async #setUpEncryption(): Promise<void> {
-    const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
+    const { overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
     // A worker that an attacker controls could report this machine's public key as its own. If that worker reports the
     // key first, the leader never accepts the key from this machine. This machine then needs a new key.
-    const takenKeys = new Set(
-      this.#subnets.values.flatMap(({ machine, encryption }) =>
-        machine === machineId ? [] : (encryption?.publicKey ?? []),
-      ),
-    )
+    const takenKeys = this.#keysOfOthers(this.#subnets.values)
     const isKeyTaken = takenKeys.has(this.#encryption?.publicKey ?? '')
     if (!isKeyTaken && clock.monotonicMs() < this.#encryptionDueMs) return
     if (isKeyTaken)

@@ -5,7 +5,9 @@ import { unreachableCondition } from '../../../core/conditions/overlay.ts'
 import {
   afterProbe,
   chooseProbes,
+  hasMisses,
   isBlocked,
+  probesPerRoundMax,
   isSilent,
   isSizeCheckDue,
   isSuspect,
@@ -15,7 +17,7 @@ import {
   probeTimeoutMs,
   roundEveryMs,
 } from '../../../core/network/paths.ts'
-import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { MachineSummary } from '../../../core/records/summaries.ts'
 import { type Clock, Sleeper } from '../../../ports/clock.ts'
 import type { OverlayDevice } from '../../../ports/network/overlay.ts'
 
@@ -36,6 +38,7 @@ export interface PeerProbesOptions {
 }
 
 interface Peer {
+  readonly id: string
   readonly name: string
   readonly isEncrypted: boolean
   readonly overlayAddress: string
@@ -44,14 +47,17 @@ interface Peer {
 
 export class PeerProbes {
   readonly #options: PeerProbesOptions
-  /** By machine id. */
-  #peers: ReadonlyMap<string, Peer> = new Map()
+  /** By machine id, in the order of their last probes. So a round need not look at all of them. */
+  readonly #peers = new Map<string, Peer>()
+  /** Invariant: includes all of `#peers` for which `hasMisses` holds. */
+  readonly #troubled = new Map<string, Peer>()
 
   constructor(options: PeerProbesOptions) {
     this.#options = options
   }
 
   get condition(): ActiveCondition | undefined {
+    if (this.#troubled.size === 0) return undefined
     const peers = Array.from(this.#peers.values(), ({ path, ...peer }) => ({
       ...peer,
       isBlocked: isBlocked(path),
@@ -63,19 +69,21 @@ export class PeerProbes {
   /** `recordOf` returns undefined for a peer that is not expected to answer. */
   setPeers(
     peers: readonly OverlayPeer[],
-    recordOf: (peer: OverlayPeer) => MachineRecord | undefined,
+    recordOf: (peer: OverlayPeer) => MachineSummary | undefined,
   ): void {
     const fresh = newPath(this.#options.clock.monotonicMs())
-    const entries = peers.flatMap((peer) => {
-      const record = recordOf(peer)
-      if (record === undefined) return []
-      const { overlayAddress, transport } = peer
-      const facts = { name: record.name, overlayAddress, isEncrypted: transport.kind !== 'plain' }
+    const gone = new Set(this.#peers.keys())
+    for (const peer of peers) {
+      const { id, name = '' } = recordOf(peer) ?? {}
+      if (id === undefined) continue
+      const [{ overlayAddress }, isEncrypted] = [peer, peer.transport.kind !== 'plain']
+      const known = this.#peers.get(id)
       // The object stays the same, because a probe may be on its way.
-      const known = this.#peers.get(record.id) ?? { path: fresh }
-      return [[record.id, Object.assign(known, facts)] as const]
-    })
-    this.#peers = new Map(entries)
+      if (known) Object.assign(known, { name, overlayAddress, isEncrypted })
+      else this.#peers.set(id, { id, name, overlayAddress, isEncrypted, path: fresh })
+      gone.delete(id)
+    }
+    for (const id of gone) for (const each of [this.#peers, this.#troubled]) each.delete(id)
   }
 
   /** Runs until the signal aborts. Never rejects. */
@@ -84,13 +92,17 @@ export class PeerProbes {
     const sleeper = new Sleeper(clock, signal)
     while (!signal.aborted) {
       const sentMs = clock.monotonicMs()
-      const paths = new Map(this.#peers.entries().map(([id, { path }]) => [id, path]))
-      const chosen = chooseProbes(paths, usedMachines(), sentMs).flatMap(
+      const used = usedMachines()
+      const ids = [...this.#peers.keys().take(probesPerRoundMax), ...this.#troubled.keys(), ...used]
+      const paths = new Map(
+        ids.flatMap((id) => this.#peers.get(id) ?? []).map(({ id, path }) => [id, path]),
+      )
+      const chosen = chooseProbes(paths, used, sentMs, this.#peers.size).flatMap(
         (id) => this.#peers.get(id) ?? [],
       )
       await Promise.all(chosen.map((peer) => this.#probe(peer, sentMs)))
       if (signal.aborted) return
-      const silent = this.#peers.entries().filter(([, { path }]) => isSilent(path))
+      const silent = this.#troubled.entries().filter(([, { path }]) => isSilent(path))
       avoid('silentMachines', new Set(silent.map(([id]) => id)))
       const pauseMs = chosen.some(({ path }) => isSuspect(path)) ? probeTimeoutMs : roundEveryMs
       await sleeper.sleep(Math.max(0, sentMs + pauseMs - clock.monotonicMs()))
@@ -110,5 +122,9 @@ export class PeerProbes {
     }
     const hasLeader = sentMs - (lastAckedSentAtMs() ?? -Infinity) < leaderContactMs
     peer.path = afterProbe(peer.path, { sentMs, isAnswered, isLargePacketLost, hasLeader })
+    if (this.#peers.get(peer.id) !== peer) return
+    for (const each of [this.#peers, this.#troubled]) each.delete(peer.id)
+    this.#peers.set(peer.id, peer)
+    if (hasMisses(peer.path)) this.#troubled.set(peer.id, peer)
   }
 }

@@ -10,15 +10,14 @@ import { type ClusterEvent, eventObject, eventsBetween } from '../../../core/doc
 import { answerRequest } from '../../../core/docker-api/requests.ts'
 import type { ClusterView } from '../../../core/docker-api/types.ts'
 import type { Network } from '../../../core/network/network.ts'
-import { descriptions, machines } from '../../../core/records/keyspace.ts'
+import { descriptions } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DescriptionRecord, NetworkMember } from '../../../core/records/schemas/overlay.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { SocketHandler, SocketServer } from '../../../ports/engine/cluster-socket.ts'
 import type { Log } from '../../../ports/log.ts'
-import { follow } from '../../cluster-state/follow.ts'
+import type { KnownMachines } from '../../cluster-state/known-machines.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
-import { RecordView } from '../../cluster-state/record-view.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import type { LocalNetworks } from './local-networks.ts'
 
@@ -35,6 +34,7 @@ export interface UnitSocketOptions {
   readonly machineId: string
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
   readonly socketServer: SocketServer
+  readonly machines: KnownMachines
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -43,8 +43,8 @@ export interface UnitSocketOptions {
 export class UnitSocket {
   readonly #options: UnitSocketOptions
   readonly #task = new CoalescedTask(() => this.#update())
-  readonly #networks
-  readonly #machines = new RecordView(machines, () => this.#task.request())
+  /** Undefined during the first call of `#update`, which `watch` makes. */
+  readonly #networks: ReturnType<LocalNetworks['watch']> | undefined
   /** The last description that has been read of each member, by `subjectOf`. */
   #described = new Map<string, Stored<DescriptionRecord>>()
   /** Undefined until the descriptions of all members have been read once. */
@@ -55,9 +55,12 @@ export class UnitSocket {
   /** Serves until the signal aborts. */
   constructor(options: UnitSocketOptions) {
     this.#options = options
-    const { localNetworks, networks, signal } = options
-    this.#networks = localNetworks.watch([...networks], () => this.#task.request(), signal)
-    void follow({ ...options, range: machines.range, copy: this.#machines })
+    const { localNetworks, networks, machines, signal } = options
+    const onChange = (): void => this.#task.request()
+    this.#networks = localNetworks.watch([...networks], onChange, signal)
+    machines.listeners.add(onChange)
+    signal.addEventListener('abort', () => machines.listeners.delete(onChange), { once: true })
+    onChange()
   }
 
   get isReady(): boolean {
@@ -67,7 +70,7 @@ export class UnitSocket {
   /** Never rejects. */
   async #update(): Promise<void> {
     const { unit, clock, log, signal, socketServer } = this.#options
-    const networks = this.#machines.revision === undefined ? undefined : this.#networks()
+    const networks = this.#options.machines.revision === undefined ? undefined : this.#networks?.()
     if (signal.aborted || networks === undefined) return
     let isComplete = false
     try {
@@ -107,7 +110,7 @@ export class UnitSocket {
 
   #publish(networks: readonly Network[]): void {
     const { clusterId, machineId, clock } = this.#options
-    const present = this.#machines.values.filter(({ status }) => status !== 'left')
+    const present = this.#options.machines.values.filter(({ status }) => status !== 'left')
     const machineList = present.map(({ id, name, address, architecture, status, metadata }) => ({
       ...{ id, name, address, architecture },
       isReady: status === 'ready',

@@ -1,10 +1,13 @@
 /**
- * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to two voters, at least
- * one of them on another machine. The first heartbeat is sent as soon as the agent starts. It does not wait
+ * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to one voter. A second one
+ * gets it too while the first is late, and always if the first is on this machine.
+ * The first heartbeat is sent as soon as the agent starts. It does not wait
  * for the engine or the store.
  */
 import { memoize } from '../../../base/collections/memoize.ts'
+import { fnv1a } from '../../../base/encoding/fnv.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
+import type { KnownMachines } from '../../cluster-state/known-machines.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { deadlines } from '../../../core/liveness/deadlines.ts'
 import type { ReportedCondition } from '../../../core/records/schemas/machine.ts'
@@ -41,8 +44,7 @@ export interface HeartbeatLoopOptions {
   readonly bootId: () => Promise<string>
   /** The Raft member on this machine; 0 when there is none. */
   readonly memberId: () => number
-  /** The number of machines that send heartbeats. The time between two heartbeats grows with it. */
-  readonly machineCount: () => number
+  readonly machines: Pick<KnownMachines, 'readyCount'>
   /** Called when the leader does not consider this machine ready, so the agent must register it. */
   readonly onRegister: () => void
   /** Called when the leader reports that another machine with the same identity was already running. */
@@ -52,6 +54,10 @@ export interface HeartbeatLoopOptions {
 }
 
 const targetsPerHeartbeat = 2
+/** The second voter gets a heartbeat this often, so that a failure of the first causes no storm of handshakes. */
+const keepConnectedEveryMs = 10_000
+/** After an election, the agents spread their reports over this time for each machine of the cluster. */
+const resendMsPerMachine = 10
 /** A voter that did not answer is avoided for this long, as long as other voters are available. */
 const avoidMs = 3_000
 /**
@@ -61,9 +67,10 @@ const avoidMs = 3_000
 const unansweredMax = 4
 /**
  * A change triggers an early heartbeat, but at least this long must pass after the previous heartbeat. So the first
- * change is sent at once, and the changes that follow it are batched.
+ * change is sent at once, and the changes that follow it are batched. A large cluster batches more.
  */
-const combineChangesMs = 20
+const combineChangesMs = (machines: number): number =>
+  Math.min(Math.max(20, machines / 2), deadlines(machines).agentHeartbeatMs)
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
 export const stopNoticeTimeoutMsMin = 300
 /**
@@ -108,6 +115,8 @@ export class HeartbeatLoop {
   readonly #options: HeartbeatLoopOptions
   readonly #avoidUntilMs = new Map<MachineId, number>()
   readonly #unanswered = new Map<MachineId, number>()
+  /** For each voter, when the last heartbeat that it has acknowledged was sent. */
+  readonly #answeredSentMs = new Map<MachineId, number>()
   /** The highest term in any response. Responses with a lower term come from deposed leaders. */
   #term = 0
   #bootId: string | undefined
@@ -131,16 +140,20 @@ export class HeartbeatLoop {
 
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock, machineCount } = this.#options
+    const { clock, machines } = this.#options
     this.#bootId = await this.#options.bootId()
     this.#sleeper = new Sleeper(clock, signal)
     while (!signal.aborted && !this.#isStopping) {
       const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
-      const { agentHeartbeatMs } = deadlines(machineCount())
+      const { agentHeartbeatMs } = deadlines(machines.readyCount)
       const isWoken = await this.#sleeper.sleep(untilTickMs(clock, agentHeartbeatMs))
       if (!isWoken) continue
-      await sleep(clock, Math.max(0, sentMs + combineChangesMs - clock.monotonicMs()), signal)
+      await sleep(
+        clock,
+        Math.max(0, sentMs + combineChangesMs(machines.readyCount) - clock.monotonicMs()),
+        signal,
+      )
     }
   }
 
@@ -182,18 +195,28 @@ export class HeartbeatLoop {
   }
 
   #targets(): readonly HeartbeatTarget[] {
-    const { transport, machineId, clock } = this.#options
+    const { transport, machineId, machines, clock } = this.#options
     const nowMs = clock.monotonicMs()
     const isAvoided = (machine: MachineId): boolean =>
       (this.#avoidUntilMs.get(machine) ?? -Infinity) > nowMs
-    return chooseTargets(transport.targets(), machineId, isAvoided)
+    const targets = chooseTargets(transport.targets(), machineId, isAvoided)
+    const [firstAgeMs = 0, secondAgeMs = 0] = targets.map(
+      ({ machine }) => nowMs - (this.#answeredSentMs.get(machine) ?? -Infinity),
+    )
+    const isLate = firstAgeMs > 1.9 * deadlines(machines.readyCount).agentHeartbeatMs
+    const needsSecond =
+      isLate || secondAgeMs > keepConnectedEveryMs || targets[0]?.machine === machineId
+    return needsSecond ? targets : targets.slice(0, 1)
   }
 
   /** Sends one heartbeat to each target. Resolves with true when all of them received it. */
   async #sendAll(targets: readonly HeartbeatTarget[], extra: Partial<Heartbeat>): Promise<boolean> {
     const { clock, reports, memberId } = this.#options
     const conditions = this.#options.conditions()
-    const { reports: dueReports, versions } = reports.reportsToSend(clock.monotonicMs())
+    const { reports: dueReports, versions } = reports.reportsToSend(
+      clock.monotonicMs(),
+      this.#options.machines.readyCount,
+    )
     this.#sequence += 1
     const heartbeat: Heartbeat = {
       position: { run: this.#options.runId, sequence: this.#sequence },
@@ -225,6 +248,7 @@ export class HeartbeatLoop {
     try {
       this.#handleResponse(await transport.send(target, heartbeat), versions, sentMs)
       this.#avoidUntilMs.delete(machine)
+      this.#answeredSentMs.set(machine, sentMs)
       metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
       return true
     } catch (error) {
@@ -251,12 +275,13 @@ export class HeartbeatLoop {
     versions: ReadonlyMap<string, number>,
     sentMs: number,
   ): void {
-    const { reports, clock, onRegister, onAcknowledged } = this.#options
+    const { reports, clock, machineId, machines, onRegister, onAcknowledged } = this.#options
     if (response.term < this.#term) return
     if (response.term > this.#term) {
       this.#term = response.term
       // The new leader has received only the reports in this heartbeat, so send all others again.
-      reports.resendAll(clock.monotonicMs())
+      const turn = fnv1a(machineId) % Math.max(1, machines.readyCount)
+      reports.resendAllAfter(turn * resendMsPerMachine, clock.monotonicMs(), machines.readyCount)
     }
     if (response.isDuplicateIdentity === true) {
       this.#options.onDuplicateIdentity()

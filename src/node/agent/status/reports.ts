@@ -1,7 +1,7 @@
 /**
  * Selects the reports about this machine's units that the leader still needs: those that changed since the
- * last acknowledged heartbeat. All reports are sent again to each new leader, and every ten seconds,
- * because a leader may acknowledge a report and die before it writes the report to the store.
+ * last acknowledged heartbeat. All reports are sent again to each new leader, because a leader may acknowledge a report and die
+ * before it writes the report to the store. They are also repeated, so that a controller may drop them.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -12,7 +12,10 @@ import {
   type UnitReport,
 } from '../../replica/heartbeat-messages.ts'
 
-const resendAllEveryMs = 10_000
+const resendEveryMs = 10_000
+/** Most units are active, and the leader retries the writes of their states itself. So a large cluster repeats those less often. */
+const resendActiveEveryMs = (machines: number): number =>
+  Math.min(Math.max(resendEveryMs, machines * 200), 300_000)
 /** How long the agent keeps reporting a unit as gone before it forgets the unit. */
 const rememberGoneMs = 25_000
 /** The largest number of gone units to remember. Beyond it, the oldest are forgotten early. */
@@ -38,7 +41,8 @@ export class Reports {
   /** The last acknowledged version of each unit's report. Invariant: at most the version in `#entries`. */
   readonly #acknowledged = new Map<string, number>()
   #version = 0
-  #resentAllAtMs = -Infinity
+  #resendAtMs = -Infinity
+  #resendAllAtMs = -Infinity
 
   /**
    * Returns true when there is a new state to send. A unit's states are held back for `holdMs`, counted from when its
@@ -71,11 +75,14 @@ export class Reports {
    * The reports for one heartbeat, beginning with the oldest. Pass `versions` to `markAcknowledged` once the
    * heartbeat is acknowledged.
    */
-  reportsToSend(nowMs: number): {
+  reportsToSend(
+    nowMs: number,
+    machines = 1,
+  ): {
     reports: readonly UnitReport[]
     versions: ReadonlyMap<string, number>
   } {
-    if (nowMs - this.#resentAllAtMs >= resendAllEveryMs) this.resendAll(nowMs)
+    if (nowMs >= Math.min(this.#resendAtMs, this.#resendAllAtMs)) this.#resend(nowMs, machines)
     const reports: UnitReport[] = []
     const versions = new Map<string, number>()
     let bytes = 0
@@ -96,14 +103,20 @@ export class Reports {
     }
   }
 
-  resendAll(nowMs: number): void {
-    this.#resentAllAtMs = nowMs
+  resendAllAfter(delayMs: number, nowMs: number, machines: number): void {
+    this.#resendAllAtMs = nowMs + delayMs
+    if (delayMs === 0) this.#resend(nowMs, machines)
+  }
+
+  #resend(nowMs: number, machines: number): void {
+    const isAll = nowMs >= this.#resendAllAtMs
+    this.#resendAtMs = nowMs + resendEveryMs
+    if (isAll) this.#resendAllAtMs = nowMs + resendActiveEveryMs(machines)
     for (const [unit, { report, sinceMs }] of this.#entries) {
-      if (report.kind !== 'gone') continue
-      if (nowMs - sinceMs >= rememberGoneMs && this.#acknowledged.has(unit))
-        this.#entries.delete(unit)
+      if (!isAll && report.kind === 'state' && report.state.active === 'active') continue
+      const isOld = report.kind === 'gone' && nowMs - sinceMs >= rememberGoneMs
+      if (this.#acknowledged.delete(unit) && isOld) this.#entries.delete(unit)
     }
-    this.#acknowledged.clear()
   }
 
   #put(unit: string, report: UnitReport, nowMs: number, hold: Hold): void {

@@ -7,7 +7,7 @@ import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 
 type ReportedState = Extract<UnitReport, { kind: 'state' }>['state']
 
-/** Agents repeat all reports every ten seconds, so reports beyond this number can be dropped. */
+/** Agents repeat the states of ended units every ten seconds, so reports beyond this number can be dropped. */
 const maxWaiting = 10_000
 
 export class UnitStateQueue {

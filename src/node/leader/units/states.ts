@@ -1,7 +1,7 @@
 /**
  * Writes the unit states that agents report, in batches: at most one log entry every 50 ms, however many agents
  * report. The first report after a quiet time is written at once. A report is skipped if a newer report of the same
- * unit replaces it, or if the store already has the same state. Agents repeat all reports every ten seconds, so a
+ * unit replaces it, or if the store already has the same state. So although agents repeat their reports, a
  * cluster at rest writes nothing.
  */
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
@@ -18,7 +18,7 @@ const batchEveryMs = 50
 /** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
 const batchBytesMax = 1_048_576
 /**
- * The maximum number of waiting reports. Agents repeat all reports every ten seconds, so any excess can be dropped.
+ * The maximum number of waiting reports. Agents repeat all reports, so any excess can be dropped.
  */
 const maxWaiting = 100_000
 
@@ -95,6 +95,8 @@ export class UnitStates {
         await this.#context.store.transact({ compare: [], then, otherwise: [], term })
       }
     } catch (error) {
+      for (const each of changes)
+        if (!this.#waiting.has(each.key)) this.#waiting.set(each.key, each)
       // The next leader gets every state again, because agents repeat all reports when the term changes.
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
     }

@@ -46,7 +46,6 @@ import {
 import { Reads, type ReadStart } from './reads.ts'
 import { MessageDelays } from './message-delays.ts'
 import { lowestNeededIndex, Snapshots } from './snapshots.ts'
-import type { WatchRequest } from '../store-access.ts'
 import { WatchHub } from './watch-hub.ts'
 
 /**
@@ -243,8 +242,8 @@ export class Member {
     return this.#reads.barrier(start === 'next-tick' && isTickFar() ? 'now' : start)
   }
 
-  watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {
-    return this.#hub.watch(request, signal)
+  watch(...args: Parameters<WatchHub['watch']>): AsyncGenerator<EventBatch> {
+    return this.#hub.watch(...args)
   }
 
   /** Receives snapshots that another member sends; see `Snapshots`. */

@@ -160,9 +160,13 @@ export class WatchHub {
   /**
    * See `StoreAccess.watch`. A batch without events says that everything up to its revision was
    * delivered. The watcher gets such a batch as soon as it has caught up, unless it began at the
-   * newest revision.
+   * newest revision. With `untilTurn`, changes wait until it resolves, and are then merged into one batch.
    */
-  async *watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator<EventBatch> {
+  async *watch(
+    request: WatchRequest,
+    signal: AbortSignal,
+    untilTurn?: () => Promise<void>,
+  ): AsyncGenerator<EventBatch> {
     const watcher: Watcher = {
       request,
       queue: [],
@@ -179,8 +183,9 @@ export class WatchHub {
     signal.addEventListener('abort', stop, { once: true })
     try {
       while (!signal.aborted) {
+        if (untilTurn && watcher.queue.length > 0) await untilTurn()
         const batches = this.#nextBatches(watcher)
-        for (const batch of batches) {
+        for (const batch of untilTurn ? merged(batches) : batches) {
           if (signal.aborted) return
           yield batch
         }
@@ -340,6 +345,9 @@ class BatchParts {
     return low
   }
 }
+
+const merged = (batches: readonly EventBatch[]): readonly EventBatch[] =>
+  batches.slice(-1).map((last) => ({ ...last, events: batches.flatMap(({ events }) => events) }))
 
 const keyOf = (event: StoreEvent): string => (event.kind === 'put' ? event.item.key : event.key)
 

@@ -16,6 +16,7 @@ import type { PeerIdentity } from '../../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../../wire/calls.ts'
 import { withOutcomeUnknown, notLeaderError } from '../errors.ts'
 import type { MemberStore } from './member-store.ts'
+import { ServedSummaries } from './served-summaries.ts'
 import type { WatchRequest } from '../store-access.ts'
 import {
   checkLease,
@@ -93,7 +94,9 @@ export function storeMethods({
           const local = requireStore()
           await waitForRevision(clock, local, call.atLeast)
           if (isRestrictedWorker(peer)) checkWorkerRead(local, peer.machineId, call.request)
-          return local.range(call.request, call.consistency)
+          const result = await local.range(call.request, call.consistency)
+          if (call.request.isSummary !== true) return result
+          return { ...result, items: result.items.map(watchesOf(local).summaries.summarize) }
         },
       ],
       ...leaseCalls(requireStore),
@@ -106,7 +109,7 @@ export function storeMethods({
           const request = checkWatch(body)
           const local = requireStore()
           if (isRestrictedWorker(peer)) checkWorkerRead(local, peer.machineId, request, mayWatch)
-          return watchesOf(local).watch(request, signal)
+          return watchesOf(local).watch(peer.machineId, request, signal)
         },
       ],
     ]),
@@ -215,6 +218,7 @@ class WorkerWrites {
  * with an error that makes the client try another member.
  */
 class ServedWatches {
+  readonly summaries: ServedSummaries
   readonly #store: MemberStore
   readonly #clock: Clock
   /** Each function ends one watch. They share a timer, because each worker has a dozen watches. */
@@ -223,11 +227,12 @@ class ServedWatches {
   #timer: Timer | undefined
 
   constructor(store: MemberStore, clock: Clock) {
+    this.summaries = new ServedSummaries(store.member, clock)
     this.#store = store
     this.#clock = clock
   }
 
-  async *watch(request: WatchRequest, signal: AbortSignal): AsyncGenerator {
+  async *watch(machine: string, request: WatchRequest, signal: AbortSignal): AsyncGenerator {
     // A watch may begin at the revision after the newest one that the caller has seen.
     await waitForRevision(this.#clock, this.#store, request.fromRevision - 1)
     if (signal.aborted) return
@@ -237,7 +242,8 @@ class ServedWatches {
     signal.addEventListener('abort', end, { once: true })
     if (this.#ends.add(end).size === 1) this.#checkLater()
     try {
-      yield* this.#store.watch(request, ended.signal)
+      if (request.isSummary === true) yield* this.summaries.watch(machine, request, ended.signal)
+      else yield* this.#store.watch(request, ended.signal)
     } finally {
       this.#ends.delete(end)
       if (this.#ends.size === 0) this.#timer?.cancel()

@@ -3,6 +3,8 @@
  * silence: a pause in its heartbeats during which the machine is not declared lost.
  */
 import t from 'tap'
+import type { UnitStateRecord } from '../../../../src/core/records/schemas/unit.ts'
+import { Reports } from '../../../../src/node/agent/status/reports.ts'
 import { assertPresent } from '../../../../src/base/assert.ts'
 import { machineId } from '../../../../src/base/ids.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
@@ -14,7 +16,7 @@ import { AgentFixture, ownId, sleepUnitLines } from '../fixture.ts'
 const ids = [1, 2, 3, 4, 5].map((digit) => machineId(String(digit).repeat(32)))
 const targets = ids.map((machine) => ({ machine }))
 
-t.test('each heartbeat goes to two voters, at least one of them on another machine', async (t) => {
+t.test('two voters are chosen, at least one of them on another machine', async (t) => {
   const avoidsNone = (): boolean => false
   for (const id of ids) {
     const chosen = chooseTargets(targets, id, avoidsNone)
@@ -315,3 +317,22 @@ t.test('unit states left in the store by a previous agent are reported as gone',
   )
   t.same(fixture.agent.unitStates(), [])
 })
+
+t.test(
+  'a large cluster repeats the states of active units less often than the others',
+  async (t) => {
+    const reports = new Reports()
+    for (const active of ['active', 'failed'] as const)
+      reports.set({ unit: active, active } as UnitStateRecord, 0)
+    const sent: string[] = []
+    for (let nowMs = 0; nowMs < 600_000; nowMs += 1000) {
+      const { versions } = reports.reportsToSend(nowMs, 2000)
+      sent.push(...versions.keys())
+      reports.markAcknowledged(versions)
+    }
+    t.match(
+      Object.groupBy(sent, (unit) => unit),
+      { active: { length: 2 }, failed: { length: 60 } },
+    )
+  },
+)

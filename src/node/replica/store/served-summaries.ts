@@ -1,0 +1,84 @@
+/**
+ * Serves `core/records/summaries.ts`. All machines follow these records, and when a site starts, all of them change. So
+ * the machines take turns, and each then gets all that it has missed in one message.
+ */
+import { memoize } from '../../../base/collections/memoize.ts'
+import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
+import { bytesEqual } from '../../../base/encoding/bytes.ts'
+import { revision } from '../../../base/ids.ts'
+import { summaryKinds } from '../../../core/records/summaries.ts'
+import type { EventBatch, KeyValue } from '../../../core/store/types.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Member } from '../member/member.ts'
+import type { WatchRequest } from '../store-access.ts'
+
+/** A member serves at most 500 machines a second, and fewer while its event loop is slow. */
+const [turnsAtOnce, turnMs] = [10, 20]
+/** Enough for 20,000 machines. */
+const cachedMax = 60_000
+
+export class ServedSummaries {
+  readonly #member: Pick<Member, 'store' | 'watch'>
+  readonly #clock: Clock
+  /** The summary that was needed last, by key. */
+  readonly #cached = new Map<string, KeyValue>()
+  readonly #limit = new ConcurrencyLimit(turnsAtOnce)
+  /** By machine, so that one with many watches cannot delay the others. */
+  readonly #turns = new Map<string, Promise<void>>()
+
+  constructor(member: Pick<Member, 'store' | 'watch'>, clock: Clock) {
+    this.#member = member
+    this.#clock = clock
+  }
+
+  /** Returns an item without a summary as it is. */
+  readonly summarize = (item: KeyValue): KeyValue => {
+    const cached = this.#cached.get(item.key)
+    if (cached?.modRevision === item.modRevision) return cached
+    const kind = summaryKinds.find((each) => each.read(item) !== undefined)
+    if (kind === undefined) return item
+    const summary = { ...item, value: kind.clean(item.value) }
+    if (this.#cached.size >= cachedMax) this.#cached.clear()
+    this.#cached.set(item.key, summary)
+    return summary
+  }
+
+  async *watch(
+    machine: string,
+    request: WatchRequest,
+    signal: AbortSignal,
+  ): AsyncGenerator<EventBatch> {
+    for await (const batch of this.#member.watch(request, signal, () => this.#turnOf(machine)))
+      yield {
+        ...batch,
+        events: batch.events.flatMap((each) =>
+          each.kind === 'put' ? this.#newsIn(each.item) : [each],
+        ),
+      }
+  }
+
+  /** Empty if the write has not changed the summary. The watches share their items, so this runs once for all. */
+  readonly #newsIn = memoize((written: KeyValue): EventBatch['events'] => {
+    const found = this.#member.store.range({
+      key: written.key,
+      revision: revision(written.modRevision - 1),
+    })
+    const [before] =
+      found.kind === 'range' && written.version > 1 ? found.result.items.map(this.summarize) : []
+    const item = this.summarize(written)
+    return before && bytesEqual(before.value, item.value) ? [] : [{ kind: 'put', item }]
+  })
+
+  #turnOf(machine: string): Promise<void> {
+    const waiting = this.#turns.get(machine)
+    if (waiting !== undefined) return waiting
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#turns.set(machine, promise)
+    void this.#limit.run(() => {
+      this.#turns.delete(machine)
+      resolve()
+      return sleep(this.#clock, turnMs)
+    })
+    return promise
+  }
+}
