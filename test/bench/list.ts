@@ -305,6 +305,21 @@ const powerOn = defineBenchmark({
   },
 })
 
+const scale = defineBenchmark({
+  sizes: {
+    machines: { full: [100, 300], smoke: [10] },
+    // For each number of machines. 0 means 20 units for each machine.
+    units: { full: 0, smoke: 0 },
+    idleSeconds: { full: 600, smoke: 2 },
+  },
+  choices: { only: ['idle', 'commands', 'update', 'leader', 'rack', 'site'] },
+  paths: { binary: 'BINARY' },
+  async run(options, progress) {
+    const { benchScale } = await import('./scale/scale.ts')
+    return resultFromFigures(await benchScale(options, progress))
+  },
+})
+
 /** By name, in the order in which `all` runs them. */
 export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
   Object.entries({
@@ -319,6 +334,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     address,
     footprint,
     settled,
+    scale,
     compose,
     'compose-config': composeConfig,
     rollout,

@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { format, resolveConfig } from 'prettier'
 import { type Figure, formatNumber } from './figures.ts'
-import { ratioPlot } from './plot.ts'
+import { ratioPlot, scalePlot } from './plot.ts'
 
 /** JSON has no `Infinity`, so a figure without a goal has none. */
 type RecordedFigure = Pick<Figure, 'name' | 'unit' | 'value'> & { readonly goal?: number }
@@ -27,6 +27,7 @@ const repository = path.join(import.meta.dirname, '../..')
 const dataFile = path.join(import.meta.dirname, 'recorded.json')
 const pageFile = path.join(repository, 'docs/benchmarks.md')
 const plotFile = path.join(repository, 'docs/images/benchmarks.svg')
+const scalePlotFile = path.join(repository, 'docs/images/scale.svg')
 
 /** The figures that the page shows, for the benchmarks that have many. It always shows a figure that misses its goal. */
 const selections: Readonly<Record<string, RegExp>> = {
@@ -36,6 +37,7 @@ const selections: Readonly<Record<string, RegExp>> = {
   overload: /: memory growth/,
   failover: /^power cut|^leader lost|median|ratio/,
   settled: /run after|(jangada|shims) on all|largest|sent by|a minute|after one change/,
+  scale: /^(?!.*(join|start|commands|update|rack): (elections|machines lost|containers))/,
   ports: /^docker|time per request|failed/,
   jobs: /^jangada|ratio|per GB/,
   dashboard: /(pixel|view.*): median|dashboards add|longest|Docker's time/,
@@ -86,6 +88,7 @@ export function documentsOf(runs: readonly Run[]): Map<string, string> {
   return new Map([
     [pageFile, withFigures(readFileSync(pageFile, 'utf8'), runs)],
     [plotFile, ratioPlot(ratios)],
+    [scalePlotFile, scalePlot(runs.find(({ benchmark }) => benchmark === 'scale')?.figures ?? [])],
   ])
 }
 

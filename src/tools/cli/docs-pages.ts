@@ -118,6 +118,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     ),
     page('security', 'Security', 'What an attacker gets, and what is not protected'),
     page('scenarios', 'Tested failures', 'The failures that tests cause in whole clusters'),
+    page('sizing', 'Sizing', 'What voters need, and how large a cluster can be'),
     page('benchmarks', 'Benchmarks', 'Speed and size, beside other programs'),
     page('releases', 'Releases', 'Make, verify and reproduce a release'),
   ],

@@ -1,0 +1,99 @@
+/** A cluster of three real voters, one real worker and many hollow workers, and the meters on it. */
+import { readFile } from 'node:fs/promises'
+import { setTimeout as pause } from 'node:timers/promises'
+import { nodeService, nodeSocket } from '../../../rack/cluster.ts'
+import { requestSocket } from '../../../rack/host/socket.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import type { Progress } from '../benchmark.ts'
+import { HollowWorkers } from './hollow-workers.ts'
+import type { Counts } from './messages.ts'
+
+export const voters = ['n1', 'n2', 'n3']
+export const realWorker = 'n4'
+export const nodes = [...voters, realWorker]
+
+const waitMsMax = 600_000
+const pollMs = 250
+const reportEveryMs = 10_000
+/** The unit of the times in /proc/PID/stat. */
+const tickMs = 10
+
+export interface Usage {
+  /** Includes the programs that the process has run. */
+  readonly cpuMs: number
+  /** Private memory. */
+  readonly megabytes: number
+}
+
+export class LargeCluster {
+  readonly rack: Rack
+  readonly workers: HollowWorkers
+  readonly units: number
+  readonly #progress: Progress
+
+  constructor(rack: Rack, machines: number, units: number, progress: Progress) {
+    this.rack = rack
+    this.workers = new HollowWorkers(rack, 'n5', machines)
+    this.units = units
+    this.#progress = progress
+  }
+
+  /** Resolves with the seconds from `sinceMs` until the workers have these counts. Rejects after ten minutes. */
+  async secondsUntil(wanted: Partial<Counts>, sinceMs: number): Promise<number> {
+    for (let reportMs = performance.now() + reportEveryMs; ; await pause(pollMs)) {
+      const counts = await this.workers.count()
+      const nowMs = performance.now()
+      const keys = Object.keys(wanted) as (keyof Counts)[]
+      if (keys.every((key) => counts[key] === wanted[key])) return (nowMs - sinceMs) / 1000
+      const text = `waiting for ${JSON.stringify(wanted)}, at ${JSON.stringify(counts)}`
+      if (nowMs - sinceMs > waitMsMax) throw new Error(`gave up ${text}`)
+      if (nowMs < reportMs) continue
+      reportMs = nowMs + reportEveryMs
+      this.#progress(`  ${text}`)
+    }
+  }
+
+  async request(host: string, path: string, body?: unknown): Promise<string> {
+    const json = { text: JSON.stringify(body), type: 'application/json' }
+    const what =
+      body === undefined ? { method: 'GET' as const } : { method: 'POST' as const, body: json }
+    return requestSocket(await nodeSocket(this.rack, host), { ...what, path, timeoutMs: waitMsMax })
+  }
+
+  /** From the voters' logs, so that asking costs the nodes nothing. */
+  async history(): Promise<{ leader: string; term: number; lost: number }> {
+    const history = { leader: '', term: 0, lost: 0 }
+    for (const host of voters) {
+      for (const line of (await this.rack.logs(host, nodeService, Infinity)).split('\n')) {
+        if (line.includes('"message":"machine lost"')) history.lost += 1
+        const term = line.includes('"role":"leader"') ? Number(/"term":(\d+)/.exec(line)?.[1]) : 0
+        if (term > history.term) Object.assign(history, { leader: host, term })
+      }
+    }
+    return history
+  }
+
+  async usageOfNode(host: string): Promise<Usage> {
+    const [init, pid] = [
+      await this.rack.initPid(host),
+      await this.rack.servicePid(host, nodeService),
+    ]
+    return usageOf([`/proc/${init}/root/proc/${pid}`])
+  }
+
+  usageOfHollowWorkers(): Promise<Usage> {
+    return usageOf(this.workers.pids.map((pid) => `/proc/${pid}`))
+  }
+}
+
+async function usageOf(directories: readonly string[]): Promise<Usage> {
+  const usage = { cpuMs: 0, megabytes: 0 }
+  for (const directory of directories) {
+    for (const ticks of (await readFile(`${directory}/stat`, 'utf8')).split(' ').slice(13, 17))
+      usage.cpuMs += Number(ticks) * tickMs
+    const [, kibibytes] =
+      /^RssAnon:\s+(\d+)/m.exec(await readFile(`${directory}/status`, 'utf8')) ?? []
+    usage.megabytes += (Number(kibibytes) * 1024) / 1e6
+  }
+  return usage
+}
