@@ -111,7 +111,7 @@ export class KernelProbes {
    * does not end the silence: it can come before the first heartbeat, which tells whether the machine has rebooted.
    */
   #recordSilence(machine: MachineId, { beganMs, responded, lastHeartbeatMs, bootId }: Probe): void {
-    const { context, bootIdentities } = this.#options
+    const { context, leaderTerm, bootIdentities } = this.#options
     const latest = bootIdentities.get(machine)
     const backAtMs = latest?.receivedMs ?? -Infinity
     const isTooOld = context.clock.monotonicMs() - beganMs > pauseMsMax
@@ -120,7 +120,8 @@ export class KernelProbes {
     const isRestarted = latest?.bootId !== bootId
     if (responded === undefined || isRestarted || lastHeartbeatMs === undefined) return
     const silences = responded ? this.#agentSilences : this.#pauses
-    silences.add(machine, backAtMs - lastHeartbeatMs, backAtMs)
+    // Before the election, the machine may have sent its heartbeats only to the previous leader.
+    silences.add(machine, backAtMs - Math.max(lastHeartbeatMs, leaderTerm.electedMs), backAtMs)
   }
 
   async #runRound(machines: readonly MachineId[], silent: ReadonlySet<MachineId>): Promise<void> {
