@@ -43,16 +43,3 @@ for (const at of [0, 1, 2]) {
     },
   )
 }
-
-t.test('a new leader does not count the heartbeats to its predecessor as a silence', async (t) => {
-  const { cluster, workers } = await startWithWorkers()
-  cluster.leader!.machine.losePower()
-  for (const worker of workers) worker.pause()
-  await cluster.runFor(1200)
-  for (const worker of workers) worker.resume()
-  await cluster.runFor(5000)
-  // A machine with a long silence in its past would get more time now.
-  for (const worker of workers) worker.pause()
-  await cluster.runFor(deadlines(6).hungMs + 1000)
-  t.equal((await eventMessages(cluster, 'machine.lost')).length, 1 + workers.length)
-})

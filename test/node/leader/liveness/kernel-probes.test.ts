@@ -11,14 +11,14 @@ import {
 const machine = machineId('a'.repeat(32))
 
 /** The machine answers nothing for 20 s. Then it registers, and only afterwards sends a heartbeat. */
-async function pauseMsAfterSilence(nextBootId: string): Promise<number> {
+async function pauseMsAfterSilence(nextBootId: string, electedMs = 0): Promise<number> {
   let nowMs = 0
   const [table, bootIdentities] = [new HeartbeatTable(), new BootIdentities(() => 3000)]
   const store = { member: { status: () => ({ config: { voters: [] } }) }, knownMembers: () => [] }
   const probes = new KernelProbes({
     context: { clock: { monotonicMs: () => nowMs }, store },
     connections: () => ({ probeKernel: async () => false }),
-    ...{ table, bootIdentities },
+    ...{ table, bootIdentities, leaderTerm: { electedMs } },
   } as unknown as KernelProbesOptions)
   const sendHeartbeat = (bootId: string): void => {
     table.record(machine, nowMs)
@@ -43,4 +43,8 @@ t.test('a silence of the same kernel is a pause', async (t) => {
 
 t.test('a reboot is no pause, even if the machine registers before its heartbeat', async (t) => {
   t.equal(await pauseMsAfterSilence('second'), 0)
+})
+
+t.test('the time before the election is no part of a pause', async (t) => {
+  t.equal(await pauseMsAfterSilence('first', 400), 19_600)
 })
