@@ -31,7 +31,7 @@ import {
   saveScreenshot,
 } from '../support/browser.ts'
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
-import { brokenWords, confirm, fill, press, seeText, signIn } from './person.ts'
+import { brokenWords, click, confirm, fill, press, seeText, signIn } from './person.ts'
 
 t.setTimeout(600_000)
 
@@ -200,7 +200,7 @@ t.test(
   async (t) => {
     const { page, problems } = await tabFor(t, await createTokenText(node, 'read'))
     const follow = (text: string) =>
-      Promise.all([page.waitForNavigation(), page.locator(`main a::-p-text(${text})`).click()])
+      Promise.all([page.waitForNavigation(), click(page, `main a::-p-text(${text})`)])
     await page.goto(`${origin}/applications`)
     await follow('shop')
     await seeText(page, 'shop / web is progressing · 3 of 4 updated, 3 of 4 ready')
@@ -221,7 +221,7 @@ t.test(
     t.equal(await page.title(), 'shop / web · Jangada')
     t.equal(await page.evaluate('document.querySelector("h2").innerText'), 'Compose file')
     t.notMatch(await page.evaluate('document.body.innerText'), /swordfish|ExecStart/)
-    await page.click('summary')
+    await click(page, 'summary')
     await seeText(page, 'ExecStart')
     t.same(problems, [])
   },
@@ -451,7 +451,7 @@ t.test('an alert is silenced with a reason, and the silence is ended', async (t)
   await fill(page, '[name=hours]', '2')
   await saveScreenshot(page, 'dashboard-silence-form-phone')
   t.same(await accessibilityViolations(page), [])
-  await page.click('.silence .primary')
+  await click(page, '.silence .primary')
   await seeText(page, 'New power supply')
   const [silence] = (await node.ask('GET', '/v1/silences')).value.silences as object[]
   t.has(silence, { matchers: { rule: 'JangadaMachineLost', machine: 'n12' }, leftMs: 7_200_000 })

@@ -14,27 +14,48 @@ export async function signIn(page: Page, origin: string, token: string): Promise
 /** Resolves when the page shows the text. Rejects with the text that it shows instead. */
 export async function seeText(page: Page, text: string): Promise<void> {
   const isShown = `document.body.innerText.includes(${JSON.stringify(text)})`
-  await page.waitForFunction(isShown, { timeout, polling: 20 }).catch(async () => {
-    const shown = String(await page.evaluate('document.body.innerText'))
-    throw new Error(`the page does not show "${text}", but:\n${shown}`)
-  })
+  await page.waitForFunction(isShown, { timeout, polling: 20 }).catch(() => fail(page, `"${text}"`))
 }
+
+async function fail(page: Page, expected: string): Promise<never> {
+  const shown = String(await page.evaluate('document.body.innerText'))
+  throw new Error(`the page does not show ${expected}, but:\n${shown}`)
+}
+
+/**
+ * Scrolls to the element, checks that nothing covers it, and clicks it, all in one task of the page. Logs and graphs move
+ * the element when they arrive. Puppeteer's own click would then miss it, or wait forever, because it scrolls only once.
+ */
+export const click = (page: Page, selector: string): Promise<void> =>
+  page
+    .locator(selector)
+    .setTimeout(timeout)
+    .map((element) => {
+      element.scrollIntoView({ block: 'center', inline: 'center', behavior: 'instant' })
+      const { x, y, width, height } = element.getClientRects()[0]
+      const topmost = element.ownerDocument.elementFromPoint(x + width / 2, y + height / 2)
+      if (!element.contains(topmost) || element.disabled) throw new Error('not clickable yet')
+      element.focus()
+      element.click()
+    })
+    .wait()
+    .catch(() => fail(page, `${selector} to click`))
 
 /** Presses the button with this accessible name. */
 export const press = (page: Page, name: string): Promise<void> =>
-  page.locator(`::-p-aria([name="${name}"][role="button"])`).setTimeout(timeout).click()
+  click(page, `::-p-aria([name="${name}"][role="button"])`)
 
 /**
  * Replaces the text of a field in one step. By default, Puppeteer first clears the field without an input event, so a
  * live update could restore the old text before the first keystroke.
  */
 export const fill = (page: Page, selector: string, text: string): Promise<void> =>
-  page.locator(selector).setTimeout(timeout).fill(text, { typingThreshold: 0 })
+  page.locator(selector).setTimeout(timeout).setEnsureElementIsInTheViewport(false).fill(text, { typingThreshold: 0 })
 
 /** Confirms the dialog whose title has this text. */
 export async function confirm(page: Page, title: string): Promise<void> {
   await seeText(page, title)
-  await page.click('dialog .primary')
+  await click(page, 'dialog .primary')
 }
 
 /**
