@@ -50,7 +50,11 @@ export const press = (page: Page, name: string): Promise<void> =>
  * live update could restore the old text before the first keystroke.
  */
 export const fill = (page: Page, selector: string, text: string): Promise<void> =>
-  page.locator(selector).setTimeout(timeout).setEnsureElementIsInTheViewport(false).fill(text, { typingThreshold: 0 })
+  page
+    .locator(selector)
+    .setTimeout(timeout)
+    .setEnsureElementIsInTheViewport(false)
+    .fill(text, { typingThreshold: 0 })
 
 /** Confirms the dialog whose title has this text. */
 export async function confirm(page: Page, title: string): Promise<void> {

@@ -59,6 +59,7 @@ export class RaftState {
    */
   nowMs = 0
   electionTimeoutMs: number
+  electionJitterMs: number
   voteRefusalMs: number
   heartbeatMs: number
   /**
@@ -95,6 +96,7 @@ export class RaftState {
     this.config = restored.snapshot.config
     this.electionTimeoutMs = options.electionTimeoutMs
     this.voteRefusalMs = options.voteRefusalMs
+    this.electionJitterMs = options.electionJitterMs ?? options.electionTimeoutMs
     this.heartbeatMs = options.heartbeatMs
     this.reads = new Reads(options.maxPendingReads, random.integer(0, 0xffff_ffff))
     const lastTerm = restored.entries.at(-1)?.term ?? 0
@@ -157,7 +159,7 @@ export class RaftState {
 
   drawElectionTimeout(): void {
     const timeout = this.electionTimeoutMs
-    this.randomizedTimeoutMs = this.random.integer(timeout, 2 * timeout - 1)
+    this.randomizedTimeoutMs = this.random.integer(timeout, timeout + this.electionJitterMs - 1)
     assert(
       this.randomizedTimeoutMs >= timeout,
       'the randomized timeout is not below the election timeout',

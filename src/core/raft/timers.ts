@@ -8,9 +8,7 @@ import { expireReads } from './reads.ts'
 import { broadcastHeartbeat, nextHeartbeatMs, sendDueHeartbeats } from './replication.ts'
 import { becomeFollower } from './roles.ts'
 import type { RaftState } from './state.ts'
-import type { RaftConfig } from './types.ts'
-
-type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbeatMs'>
+import type { Timers } from './types.ts'
 
 export function tick(state: RaftState, nowMs: number): void {
   state.advanceTo(nowMs)
@@ -95,6 +93,7 @@ export function setTimers(state: RaftState, timers: Timers): void {
   assertTimers(timers)
   const { electionTimeoutMs, voteRefusalMs, heartbeatMs } = timers
   state.voteRefusalMs = voteRefusalMs
+  state.electionJitterMs = timers.electionJitterMs ?? electionTimeoutMs
   if (state.electionTimeoutMs === electionTimeoutMs && state.heartbeatMs === heartbeatMs) return
   state.electionTimeoutMs = electionTimeoutMs
   state.heartbeatMs = heartbeatMs

@@ -350,12 +350,12 @@ export type Input =
    * Makes the timers slower or faster, according to the measured event loop delay and round-trip
    * time.
    */
-  | {
-      readonly kind: 'setTimers'
-      readonly electionTimeoutMs: number
-      readonly voteRefusalMs: number
-      readonly heartbeatMs: number
-    }
+  | ({ readonly kind: 'setTimers' } & Timers)
+
+export type Timers = Pick<
+  RaftConfig,
+  'electionTimeoutMs' | 'electionJitterMs' | 'voteRefusalMs' | 'heartbeatMs'
+>
 
 // ---------------------------------------------------------------- effects
 
@@ -457,11 +457,10 @@ export type TraceSink = (level: 'debug' | 'info' | 'warn' | 'error', line: strin
 /** Despite their names, the `…Ms` fields may use any unit of time, as long as `nowMs` uses the same one. */
 export interface RaftConfig {
   readonly id: MemberId
-  /**
-   * The actual election timeout is random: it is drawn uniformly from [T, 2 x T - 1], where T is this value. Must
-   * exceed `heartbeatMs`.
-   */
+  /** The shortest election timeout. Must exceed `heartbeatMs`. */
   readonly electionTimeoutMs: number
+  /** A random time below this one is added to each election timeout. Default: `electionTimeoutMs`, as in etcd. */
+  readonly electionJitterMs?: number
   /**
    * With `checkQuorum`, a voter refuses candidates for this long after it heard from a leader. At most
    * `electionTimeoutMs`; etcd's test scripts expect the two to be equal. It can be shorter than the election timeout,

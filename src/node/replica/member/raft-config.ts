@@ -1,6 +1,6 @@
 /** The production settings of the Raft core. */
 import type { MemberId } from '../../../base/ids.ts'
-import type { RaftConfig } from '../../../core/raft/types.ts'
+import type { RaftConfig, Timers } from '../../../core/raft/types.ts'
 
 /** A timeout is late by at most one tick, which is less than a tenth of the shortest election timeout. */
 export const tickMs = 10
@@ -14,21 +14,27 @@ export const raftHeartbeatMs = 30
 const electionTimeoutMs = 150
 /**
  * The election timeout is at least this many times the measured delay (see `timers`), up to
- * `longestTimeoutMs`: when event loops are slow, silence is weaker evidence of a failure. The heartbeat interval does
+ * `longestSilenceMs`: when event loops are slow, silence is weaker evidence of a failure. The heartbeat interval does
  * not grow with the delay, because the followers might still use the shortest election timeout.
  */
 const timeoutToDelayRatio = 10
-const longestTimeoutMs = 1200
+/**
+ * A dead leader is noticed within the sum of these two. That leaves time to elect another one, and to acknowledge a
+ * heartbeat before the fencing deadline of 2 s.
+ */
+const longestSilenceMs = 990
+const longestJitterMs = 300
 /**
  * Timeouts change in steps of this size. The randomized election timeout is redrawn whenever its bounds change,
  * so the bounds must not follow every small change of the delay.
  */
 const timeoutStepMs = 30
 /**
- * After this many elections in a row, each further one doubles the timeout, up to `longestTimeoutMs`. The first ones
+ * After this many elections in a row, each further one doubles the timeout, up to `longestBackoffMs`. The first ones
  * may have failed by a split vote. More failures suggest that votes arrive after the timeout, as they do from slow disks.
  */
 const electionsBeforeBackoff = 2
+const longestBackoffMs = 1200
 
 /**
  * If no append follows, the leader sends its followers the commit index after this time. A client that
@@ -42,8 +48,6 @@ export const longestElectionMs = 2000
 
 const mebibyte = 1_048_576
 
-type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbeatMs'>
-
 /**
  * `delayMs`: the 99.9th percentile of the delays of this event loop, or of the messages from other members if that is
  * longer. `elections`: how many elections have begun since this member last knew a leader.
@@ -54,10 +58,14 @@ type Timers = Pick<RaftConfig, 'electionTimeoutMs' | 'voteRefusalMs' | 'heartbea
  */
 export function timers(delayMs: number, elections = 0): Timers {
   const requiredMs = Math.ceil((delayMs * timeoutToDelayRatio) / timeoutStepMs) * timeoutStepMs
-  const backoffMs = electionTimeoutMs * 2 ** Math.max(0, elections - electionsBeforeBackoff)
-  const electionMs = Math.min(Math.max(requiredMs, backoffMs), longestTimeoutMs)
+  const doublings = Math.max(0, elections - electionsBeforeBackoff)
+  const backoffMs = Math.min(electionTimeoutMs * 2 ** doublings, longestBackoffMs)
+  // Patience protects a slow leader. After a split vote, there is none to protect.
+  const silenceMs = elections === 0 ? Math.min(requiredMs, longestSilenceMs) : 0
+  const electionMs = Math.max(silenceMs, backoffMs)
   return {
     electionTimeoutMs: electionMs,
+    electionJitterMs: Math.max(Math.min(requiredMs, longestJitterMs), backoffMs),
     voteRefusalMs: Math.max(electionMs / 2, electionTimeoutMs),
     heartbeatMs: raftHeartbeatMs,
   }

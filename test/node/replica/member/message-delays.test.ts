@@ -59,11 +59,11 @@ t.test('slow heartbeats lengthen the election timeout, not the heartbeat interva
   const timersByDelay = [0, 15, 15.1, 30, 31, 61, 5000].map((ms) => timers(ms))
   t.same(
     timersByDelay.map(({ electionTimeoutMs }) => electionTimeoutMs),
-    [150, 150, 180, 300, 330, 630, 1200],
+    [150, 150, 180, 300, 330, 630, 990],
   )
   t.same(
     timersByDelay.map(({ voteRefusalMs }) => voteRefusalMs),
-    [150, 150, 150, 150, 165, 315, 600],
+    [150, 150, 150, 150, 165, 315, 495],
     'votes are refused for half of the election timeout, and at least for the shortest election timeout',
   )
   t.equal(timers(5000).heartbeatMs, raftHeartbeatMs)
@@ -76,5 +76,6 @@ t.test(
       [0, 1, 2, 3, 4, 5, 5000].map((elections) => timers(0, elections).electionTimeoutMs),
       [150, 150, 150, 300, 600, 1200, 1200],
     )
+    t.equal(timers(5000, 1).electionTimeoutMs, 150, 'busy members too repeat a split vote soon')
   },
 )
