@@ -16,6 +16,8 @@ import type { ApiClient, ApiRequest, Caller, FailedRequest, Route, RouteGroup } 
 
 const urlLengthMax = 512
 const nameLengthMax = 512
+/** Far below the number of lines that may wait for the disk. */
+const entriesPerWrite = 100
 
 interface RequestWrites {
   readonly caller: Caller
@@ -144,10 +146,13 @@ export async function auditEachUnit(
 ): Promise<void> {
   const writes = currentWrites.getStore()
   if (writes !== undefined) writes.isRecorded = true
-  for (const { name: unit, error } of results) {
-    const request = { method, url, client, caller, unit }
-    if (error === undefined) await record(context, request, 'ok', writes?.revision)
-    else await record(context, request, resultOf(error), undefined)
+  for (let at = 0; at < results.length; at += entriesPerWrite) {
+    const recorded = results.slice(at, at + entriesPerWrite).map(({ name: unit, error }) => {
+      const request = { method, url, client, caller, unit }
+      if (error === undefined) return record(context, request, 'ok', writes?.revision)
+      return record(context, request, resultOf(error), undefined)
+    })
+    await Promise.all(recorded)
   }
 }
 

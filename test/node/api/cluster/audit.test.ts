@@ -93,3 +93,20 @@ t.test('a route that changes something is audited unless it is listed here', asy
   )
   t.same(exceptions.map(({ url }) => url).toSorted(), ['/v1/kv/leases/:id/keepalive', '/v1/plan'])
 })
+
+t.test(
+  'a request for many units records each, but does not wait for the disk each time',
+  async (t) => {
+    const node = await makeNode()
+    const { audit } = node.context
+    const [record, writes] = [audit.record.bind(audit), [] as Promise<void>[]]
+    audit.record = (entry) => writes[writes.push(record(entry)) - 1]!
+    const units = Array.from({ length: 250 }, (_, at) => ({
+      name: `u${at}.service`,
+      file: unitFile(),
+    }))
+    await node.ask('POST', '/v1/unit-changes?action=submit', { units })
+    t.equal(writes.length, units.length)
+    t.ok(new Set(writes).size < 10)
+  },
+)
