@@ -13,7 +13,7 @@ interface Service {
 
 /** A tenth of its replicas is updated at a time. */
 export function largeService(units: number): Service {
-  const replicas = Math.min(5000, Math.ceil(units / 2))
+  const replicas = Math.min(5000, Math.floor((units * 5) / 6))
   const rules = `UpdateParallelism=${Math.ceil(replicas / 10)}\nUpdateDelay=0s`
   return { name: 'web', replicas, rules }
 }
