@@ -223,7 +223,10 @@ export class ApiForwarder implements Forwarder {
       client: {
         listener,
         // The worker could forge its client's address, so the worker's own address is appended.
-        address: cutText(`${address} via ${worker.remoteAddress}`, addressLengthMax),
+        address: cutText(
+          `${address || 'the socket'} via ${worker.remoteAddress}`,
+          addressLengthMax,
+        ),
         localAddress: '',
         disconnectSignal: signal,
         ...(bearer !== undefined && { bearer }),

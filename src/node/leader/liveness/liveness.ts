@@ -155,7 +155,8 @@ export class LivenessController {
       this.#passOn(machine, relayed)
     }
     const isUrgent = heartbeats.some((relayed) => this.#isUrgent(relayed, nowMs))
-    await context.store.member.barrier(isUrgent ? 'now' : 'next-tick')
+    // The records may lag behind a slow disk. That is safe: only this leader replaces units, and it asks `msUntilFenced`.
+    await context.store.member.confirmLeader(isUrgent ? 'now' : 'next-tick')
     assertStillLeading(leaderTerm)
     const verdicts = heartbeats.map(({ machine, heartbeat }, at) =>
       unacknowledged.has(at) ? 'register' : this.#verdict(machine, heartbeat.bootId),

@@ -6,7 +6,7 @@ import { type MemberId, noMember } from '../../../base/ids.ts'
 import type { RaftStatus } from '../../../core/raft/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
-import type { Member } from './member.ts'
+import type { Leadership } from './options.ts'
 
 /** How long the leader waits for one voter to take over before it asks another. A takeover normally needs less. */
 const attemptMs = 200
@@ -36,7 +36,10 @@ export function chooseSuccessor(
 }
 
 export interface TransferOptions {
-  readonly member: Pick<Member, 'id' | 'leadership' | 'transferTo'> & {
+  readonly member: {
+    readonly id: MemberId
+    readonly leadership: Leadership
+    transferTo(to: MemberId): void
     status(): Pick<RaftStatus, 'id' | 'config' | 'progress'>
   }
   readonly clock: Clock

@@ -32,6 +32,7 @@ import {
   shuttingDownError,
   invalidCommandError,
 } from '../errors.ts'
+import { chooseSuccessor } from './leadership-transfer.ts'
 import type { Leadership, MemberOptions } from './options.ts'
 import { type Committed, Proposals } from './proposals.ts'
 import {
@@ -54,6 +55,8 @@ import { WatchHub } from './watch-hub.ts'
  * leadership.
  */
 const stallMs = 50
+/** After this time, the disk counts as hung if an append is not durable yet. */
+const appendMsMax = 5000
 
 export class Member {
   readonly id: MemberId
@@ -69,6 +72,8 @@ export class Member {
   #leadership: Leadership
   /** Settles when every append that was handed to the log so far has been reported to the core as complete. */
   #appends: Promise<void> = Promise.resolve()
+  /** When each unfinished append began, the oldest first. */
+  readonly #appendStartsMs: number[] = []
   #isCarryingOutEffects = false
   #stopped = false
   #tickTimer: Timer | undefined
@@ -227,19 +232,25 @@ export class Member {
     this.#step({ kind: 'transfer', to })
   }
 
-  /**
-   * Resolves when the store contains every write acknowledged before the call. With `next-tick`, the read may wait for the
-   * leader's next periodic heartbeats, and then needs no messages of its own.
-   */
-  barrier(start: ReadStart = 'now'): Promise<void> {
+  /** Resolves when the store contains every write acknowledged before the call. */
+  barrier(): Promise<void> {
     if (this.#stopped) return Promise.reject(shuttingDownError())
     if (this.#leadership.leader === noMember && this.staleForMs > longestElectionMs) {
       return Promise.reject(noQuorumError())
     }
+    return this.#reads.barrier()
+  }
+
+  /**
+   * See `Reads.confirmLeader`. With `next-tick`, it may wait for the leader's next periodic heartbeats, and then needs no
+   * messages of its own.
+   */
+  confirmLeader(start: ReadStart): Promise<void> {
+    if (this.#stopped) return Promise.reject(shuttingDownError())
     // A leader without followers sends no heartbeats.
     const isTickFar = (): boolean =>
       this.#raft.needsNoTickUntilMs > this.#options.clock.monotonicMs() + raftHeartbeatMs
-    return this.#reads.barrier(start === 'next-tick' && isTickFar() ? 'now' : start)
+    return this.#reads.confirmLeader(start === 'next-tick' && isTickFar() ? 'now' : start)
   }
 
   watch(...args: Parameters<WatchHub['watch']>): AsyncGenerator<EventBatch> {
@@ -297,7 +308,21 @@ export class Member {
     this.#reads.onTick()
     this.#lastTickMs = this.#options.clock.monotonicMs()
     this.#step({ kind: 'tick', nowMs: this.#lastTickMs })
+    if (this.#lastTickMs - (this.#appendStartsMs[0] ?? Infinity) > appendMsMax) this.#onDiskHung()
     this.#scheduleTick()
+  }
+
+  /**
+   * Such a leader applies nothing, but its heartbeats would keep it in office. It hands over only if the others have
+   * committed without it, because its vote too needs the disk.
+   */
+  #onDiskHung(): void {
+    const status = this.status()
+    const to = chooseSuccessor(status)
+    const mayHandOver = status.commit > status.durableIndex && status.transferTarget === noMember
+    if (to === undefined || !mayHandOver) return
+    this.#options.logger.warn('the disk hangs: transferring leadership', { to })
+    this.transferTo(to)
   }
 
   /**
@@ -409,9 +434,11 @@ export class Member {
     const earlierAppends = this.#appends
     const { promise, resolve: reported } = Promise.withResolvers<void>()
     this.#appends = promise
+    this.#appendStartsMs.push(this.#options.clock.monotonicMs())
     try {
       await this.#options.log.append(effect)
       await earlierAppends
+      this.#appendStartsMs.shift()
       if (restore !== undefined) {
         this.#applier.reset()
         const store = await restore()

@@ -25,6 +25,8 @@ interface WaitingRead {
   readonly resolve: () => void
   readonly reject: (error: JangadaError) => void
   readonly timer: Timer
+  /** False if the confirmation of its round is enough. */
+  readonly needsState: boolean
   done: boolean
 }
 
@@ -63,8 +65,16 @@ export class Reads {
   }
 
   /** Resolves when the state machine has applied every write acknowledged before the call. */
-  barrier(start: ReadStart = 'now'): Promise<void> {
-    if (this.#barrierOfThisTurn !== undefined) return this.#barrierOfThisTurn
+  barrier(): Promise<void> {
+    return (this.#barrierOfThisTurn ??= this.#enqueue('now', true))
+  }
+
+  /** Resolves when a quorum has confirmed the leader after the call. Unlike `barrier`, it waits for no disk. */
+  confirmLeader(start: ReadStart): Promise<void> {
+    return this.#enqueue(start, false)
+  }
+
+  #enqueue(start: ReadStart, needsState: boolean): Promise<void> {
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const timer = this.#clock.after(readTimeoutMs, () => {
       // After a stall of the process, this timer may fire before the end of the turn.
@@ -72,12 +82,10 @@ export class Reads {
       waiting.done = true
       reject(noQuorumError())
     })
-    const waiting: WaitingRead = { resolve, reject, timer, done: false }
+    const waiting: WaitingRead = { resolve, reject, timer, needsState, done: false }
     this.#queue.push(waiting)
-    if (start === 'next-tick') return promise
-    this.#barrierOfThisTurn = promise
     // The round's messages would not be sent before the end of the turn anyway.
-    this.#clock.atEndOfLoopTurn(() => this.#startRound())
+    if (start === 'now') this.#clock.atEndOfLoopTurn(() => this.#startRound())
     return promise
   }
 
@@ -92,7 +100,9 @@ export class Reads {
   onReady(id: ReadId, index: Index): void {
     if (this.#round?.id !== id) return
     this.#roundTimer?.cancel()
-    this.#confirmed.push({ index, waiting: this.#round.waiting })
+    for (const each of this.#round.waiting) if (!each.needsState) settle(each, each.resolve)
+    const waiting = this.#round.waiting.filter(({ done }) => !done)
+    if (waiting.length > 0) this.#confirmed.push({ index, waiting })
     this.#round = undefined
     this.onApplied()
     if (this.#queue.length > 0) this.#clock.atEndOfLoopTurn(() => this.#startRound())

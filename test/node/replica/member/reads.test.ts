@@ -46,7 +46,7 @@ function readsWithLeader() {
     () => true,
   )
   const read = (name: string, start?: ReadStart): void =>
-    void reads.barrier(start).then(() => served.push(name))
+    void (start ? reads.confirmLeader(start) : reads.barrier()).then(() => served.push(name))
   const confirmRound = async (): Promise<void> => {
     reads.onReady(rounds.at(-1) as ReadId, index(1))
     await time.runFor(5)
