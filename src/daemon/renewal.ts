@@ -3,6 +3,7 @@
  * when it lacks an address of the machine, and after a rotation of the CA. Connections between machines do not
  * depend on renewal, because they identify a machine by its key.
  */
+import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import { describeError } from '../base/errors.ts'
 import { caCertificate, caRange } from '../core/records/keyspace.ts'
 import { joinPem } from '../core/trust/ca.ts'
@@ -12,13 +13,15 @@ import type { IdentityFiles } from '../node/enrol/identity-files.ts'
 import { writeCaCertificate, writeCertificate } from '../node/enrol/identity-files.ts'
 import type { RenewRequest } from '../node/enrol/messages.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
-import { type Clock, sleep, untilTickMs } from '../ports/clock.ts'
+import { atNextTick, type Clock, sleep, untilTickMs } from '../ports/clock.ts'
 import type { CertificateFacts, Crypto, KeyPair } from '../ports/crypto.ts'
 import type { Disk } from '../ports/files/disk.ts'
 import type { Entropy } from '../ports/entropy.ts'
 import type { Log } from '../ports/log.ts'
 
-const checkEveryMs = 1000
+const checkWithinMs = 1000
+/** The certificate's dates are on the wall clock, whose steps no timer follows. */
+const checkDatesEveryMs = 10_000
 /**
  * The exponential backoff between renewals that have the same reason. Attempts repeat while there is no quorum, or
  * while a wrong clock makes even a new certificate look invalid.
@@ -41,6 +44,8 @@ export interface RenewalOptions {
   readonly key: KeyPair
   /** The addresses at which clients reach this machine now: its own, and floating ones. */
   readonly addresses: () => readonly string[]
+  /** The owners of these listeners call them when `addresses` may have changed. */
+  readonly addressSources: readonly { readonly listeners: Set<() => void> }[]
   readonly machineCount: () => number
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
   readonly crypto: Crypto
@@ -60,15 +65,18 @@ export async function keepCertificateValid(options: RenewalOptions): Promise<voi
   const keeper = new CertificateKeeper(options)
   const { range } = keeper
   void follow({ ...options, range, copy: keeper })
+  for (const { listeners } of options.addressSources) listeners.add(keeper.checkSoon)
   while (!signal.aborted) {
-    await keeper.check()
-    await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
+    keeper.check.request()
+    await sleep(clock, untilTickMs(clock, checkDatesEveryMs), signal)
   }
 }
 
 class CertificateKeeper implements RangeCopy {
   /** Covers only the CA record, because a worker is not allowed to read the other records with the same prefix. */
   readonly range = caRange
+  readonly check = new CoalescedTask(() => this.#check())
+  readonly checkSoon: () => void
   readonly #options: RenewalOptions
   #files: IdentityFiles
   /**
@@ -87,6 +95,7 @@ class CertificateKeeper implements RangeCopy {
   constructor(options: RenewalOptions) {
     this.#options = options
     this.#files = options.files
+    this.checkSoon = atNextTick(options, checkWithinMs, () => this.check.request())
   }
 
   reset(items: Parameters<RangeCopy['reset']>[0]): void {
@@ -96,6 +105,7 @@ class CertificateKeeper implements RangeCopy {
       if (found === undefined || found.modRevision < (this.#caFromStore?.revision ?? 0)) continue
       const { certificatePem } = found.value
       this.#caFromStore = { certificatePem, revision: found.modRevision }
+      this.checkSoon()
     }
   }
 
@@ -104,13 +114,13 @@ class CertificateKeeper implements RangeCopy {
   }
 
   /** Never rejects. */
-  async check(): Promise<void> {
+  async #check(): Promise<void> {
     const { crypto, clock, addresses, log } = this.#options
     try {
       await this.#adoptCa()
     } catch (error) {
       log.warn('cannot store the new CA certificate', { cause: describeError(error) })
-      return
+      return this.checkSoon()
     }
     if (this.#parsedCertificate?.files !== this.#files) {
       const { certificatePem, caCertificatePem } = this.#files
@@ -124,6 +134,7 @@ class CertificateKeeper implements RangeCopy {
     if (reason === undefined) this.#lastAttempt = undefined
     else if (nowMs >= this.#renewAtMs && !this.#isBackingOff(reason, nowMs))
       await this.#renew(reason)
+    if (reason !== undefined) this.checkSoon()
   }
 
   /**

@@ -57,7 +57,7 @@ import { directorySecretFiles } from '../platform/files/secret-files.ts'
 import { kernelEntropy } from '../platform/crypto/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host/host.ts'
 import { enableChainLimits } from '../platform/tls/chain-limits.ts'
-import { cacheNetworkInterfaces } from '../platform/network/interfaces.ts'
+import { cacheNetworkInterfaces, watchNetworkInterfaces } from '../platform/network/interfaces.ts'
 import {
   type ListenerAddress,
   type ListenerOptions,
@@ -74,7 +74,7 @@ import { embeddedStaticFiles } from '../platform/static-files.ts'
 import { systemSyslog } from '../platform/syslog.ts'
 import { ownArchitecture, version } from '../platform/version.ts'
 import type { KeyPair } from '../ports/crypto.ts'
-import { sleep, untilTickMs } from '../ports/clock.ts'
+import { atNextTick, sleep, untilTickMs } from '../ports/clock.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import type { Disk } from '../ports/files/disk.ts'
 import type { Log } from '../ports/log.ts'
@@ -116,6 +116,8 @@ import { BackupWorker } from '../node/backups/worker.ts'
 import { resticRepository } from '../platform/files/restic.ts'
 
 const roleCheckMs = 1000
+/** The first checks of the right to vote may rely on the certificate, which does not show a later admission. */
+const refusalsUntilWarning = 3
 /**
  * Event loop delay is measured only after this time, because startup blocks the loop for longer than normal operation
  * does.
@@ -313,8 +315,8 @@ export class RunningNode {
     })
     this.#etcdPorts.start(context, metricsRegistry.metrics, this.#stopController.signal)
     void upgrade?.confirm()
-    void Promise.all([blobs.run(), volumes.run()])
-    void this.#runWhileAllowedToVote(service, assets, images)
+    void Promise.all([blobs.run(core.memberStarted), volumes.run()])
+    this.#runWhileAllowedToVote(service, assets, images)
     void this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#startCertificateRenewal(core, key, disk, streams, nodeCalls)
@@ -485,6 +487,7 @@ export class RunningNode {
       configured: (local) =>
         this.#config.address ?? local.find(({ address }) => address === savedAddress)?.address,
       local: localAddresses,
+      watch: watchNetworkInterfaces,
     }
   }
 
@@ -532,6 +535,7 @@ export class RunningNode {
       files: this.#identityFiles,
       key,
       addresses: () => [this.#address, ...this.#startedAgent().floatingAddresses.certified],
+      addressSources: [core, this.#startedAgent().floatingAddresses],
       machineCount: () => core.machineCount,
       store: core.store,
       crypto: this.#crypto,
@@ -874,51 +878,43 @@ export class RunningNode {
    * Starts the parts that a restricted worker does not run: the copies of images and network boot. An operator
    * can allow a running worker to vote, and can take that right away again, which ends network boot.
    */
-  async #runWhileAllowedToVote(
-    service: BootServiceOptions,
-    assets: Assets,
-    images: ImageCopies,
-  ): Promise<void> {
-    const { core, signal } = service
-    while (await this.#waitUntilAllowedToVote(service, images)) {
-      const allowed = new AbortController()
-      void images.start()
-      const whileAllowed = AbortSignal.any([signal, allowed.signal])
-      void this.#openBoot({ ...service, signal: whileAllowed }, assets, images)
-      while (core.mayThisMachineBootOthers && !signal.aborted)
-        await sleep(this.#clock, untilTickMs(this.#clock, roleCheckMs), signal)
-      if (signal.aborted) return
-      allowed.abort()
-      this.#forgetBootService()
-    }
-  }
-
-  #forgetBootService(): void {
-    this.#bootLinks = []
-    this.#bootService = undefined
-    this.#agent?.factsChanged()
-  }
-
-  /** Resolves with false if the node stops first. */
-  async #waitUntilAllowedToVote(
-    { core, config, machineId, signal }: BootServiceOptions,
-    images: ImageCopies,
-  ): Promise<boolean> {
-    for (let checks = 0; !core.mayThisMachineBootOthers; checks += 1) {
-      // Repeated, because a member keeps its permissions until it is demoted.
+  #runWhileAllowedToVote(service: BootServiceOptions, assets: Assets, images: ImageCopies): void {
+    const { core, config, machineId, signal } = service
+    let allowed: AbortController | undefined
+    let refusals = 0
+    const check = (): void => {
+      const isRunning = allowed?.signal.aborted === false
+      if (core.mayThisMachineBootOthers) {
+        if (isRunning) return
+        allowed = new AbortController()
+        refusals = 0
+        void images.start()
+        const whileAllowed = AbortSignal.any([signal, allowed.signal])
+        return void this.#openBoot({ ...service, signal: whileAllowed }, assets, images)
+      }
+      allowed?.abort()
+      if (isRunning) this.#forgetBootService()
       if (core.isThisMachineRestrictedWorker) images.pause()
-      // The first checks may rely on the certificate, which does not show a later admission.
-      if (checks === 2 && config.bootLinks.length > 0) {
+      refusals += 1
+      if (refusals === refusalsUntilWarning && config.bootLinks.length > 0) {
         const error = workerMayNotBootOthers(machineId)
         this.#log.warn('network boot is not ready', {
           cause: describeError(error),
           next: error.hint,
         })
       }
-      await sleep(this.#clock, untilTickMs(this.#clock, roleCheckMs), signal)
-      if (signal.aborted) return false
+      // After a loss of the right, work that is still under way may resume the copies of images.
+      if (refusals < refusalsUntilWarning || allowed !== undefined) checkSoon()
     }
-    return true
+    const checkSoon = atNextTick(service, roleCheckMs, check)
+    core.listeners.add(checkSoon)
+    check()
+  }
+
+  #forgetBootService(): void {
+    this.#bootLinks = []
+    this.#bootService = undefined
+    this.#agent?.factsChanged()
   }
 
   /**

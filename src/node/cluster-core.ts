@@ -192,6 +192,9 @@ export interface ClusterCoreOptions extends Pick<
 export class ClusterCore {
   readonly store: SwitchingStore
   readonly machines = new KnownMachines()
+  /** Called when this machine's address, the admissions or the members have changed. */
+  readonly listeners = new Set<() => void>()
+  readonly #notify = (): void => this.listeners.forEach((listener) => listener())
   readonly enrol: EnrolContext
   readonly alerting: Alerting
   readonly jobs: Jobs
@@ -228,11 +231,12 @@ export class ClusterCore {
     const connections = (): PeerConnections => this.connections
     this.#addressBook = this.#createAddressBook()
     this.#ownAddress = new OwnAddress({
+      ...options,
       source: options.address,
-      streams: options.streams,
-      clock,
-      log,
-      onChange: options.onAddressChange,
+      onChange: () => {
+        options.onAddressChange()
+        this.#notify()
+      },
     })
     this.#gate = this.#createGate()
     this.#replica = this.#createReplica()
@@ -273,7 +277,10 @@ export class ClusterCore {
     const shared = { clusterId, machineId: ownMachineId, store: this.store, crypto, clock, entropy }
     this.enrol = { ...shared, clusterKeys, refusals }
     this.#listedKeys = this.#createListedKeys()
-    this.#members = new RecordView(members, () => this.#savePeersTask.request())
+    this.#members = new RecordView(members, () => {
+      this.#savePeersTask.request()
+      this.#notify()
+    })
   }
 
   #createAlerting(clusterKeys: ClusterKeys): Alerting {
@@ -283,6 +290,7 @@ export class ClusterCore {
       clusterKeys,
       store: this.store,
       memberStore: () => this.#replica.store,
+      memberStarted: this.memberStarted,
       machine: () => ({ id, name: this.#ownName }),
       url: () => `http://${this.address}:${webPort}/`,
       forwarder: () => this.forwarder,
@@ -419,6 +427,11 @@ export class ClusterCore {
     return this.#replica.store
   }
 
+  /** Resolves when this process first runs a member. On most workers, it never does. */
+  get memberStarted(): Promise<void> {
+    return this.#replica.started
+  }
+
   /** The controllers of the current leader term; undefined while this machine does not lead. */
   get leaderControllers(): LeaderControllers | undefined {
     return this.#leaderControllers
@@ -439,7 +452,8 @@ export class ClusterCore {
     void follow({ ...shared, range: members.range, copy: this.#members })
     void follow({ ...shared, range: this.machines.kind.range, copy: this.machines })
     this.machines.listeners.add(() => this.#savePeersTask.request())
-    void this.#ownAddress.run(signal)
+    this.#listedKeys.listeners.add(this.#notify)
+    this.#ownAddress.start(signal)
     this.alerting.start()
     void this.#createDiscovery().run(signal)
     void this.#replica.started.then(() => {

@@ -1,3 +1,5 @@
+import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
+
 /** The clock that `node/` gets as an argument. Functions in `core/` get times as arguments. */
 export interface Clock {
   /** Milliseconds on a clock that never goes back. Its zero has no meaning. May have fractions. */
@@ -44,9 +46,29 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 /**
  * The time until the next multiple of `periodMs`: from 1 to `periodMs` + 1. Loops that pause for this time wake the process
  * together, and in an idle node the wake-up costs more than the work. Their periods should be multiples of 250 ms.
+ * The multiples within the next `skipMs` are left out.
  */
-export const untilTickMs = (clock: Pick<Clock, 'monotonicMs'>, periodMs: number): number =>
-  periodMs + 1 - ((clock.monotonicMs() + 1) % periodMs)
+export const untilTickMs = (
+  clock: Pick<Clock, 'monotonicMs'>,
+  periodMs: number,
+  skipMs = 0,
+): number => skipMs + periodMs + 1 - ((clock.monotonicMs() + skipMs + 1) % periodMs)
+
+/**
+ * Returns a function that requests a run of `work` at the next multiple of `periodMs`. Runs never overlap, and no request
+ * is lost. So events replace a poll, and a storm of them costs no more than the poll. `work` must not reject.
+ */
+export function atNextTick(
+  { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
+  periodMs: number,
+  work: () => void | Promise<void>,
+): () => void {
+  const task = new CoalescedTask(async () => {
+    await sleep(clock, untilTickMs(clock, periodMs), signal)
+    if (!signal.aborted) await work()
+  })
+  return () => task.request()
+}
 
 /** Resolves when `isDone` returns true, after `msMax`, or when `signal` aborts. Never rejects. */
 export async function pollUntil(

@@ -271,8 +271,10 @@ async function closesStreamsOfLostAddresses(t: Test, fixture: StreamsFixture): P
   t.same(addresses, [client.host])
   client.streams.closeUnlessLocalAddressIn(new Set(addresses))
   t.same(client.streams.localAddresses(), addresses, 'the machine still has the address')
+  const changed = new Promise<void>((resolve) => client.streams.listeners.add(resolve))
   client.streams.closeUnlessLocalAddressIn(new Set(['192.0.2.1']))
   await fixture.run(clientHandlers.until(() => clientHandlers.closes.length > 0))
+  await fixture.run(changed)
   t.same(client.streams.localAddresses(), [])
 }
 

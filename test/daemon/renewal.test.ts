@@ -69,7 +69,12 @@ async function machine() {
       publicKeySpki: key.publicKeySpki,
       addresses,
     })
-  const state = { address: '10.0.0.1', floating: [] as string[], hasQuorum: true }
+  const state = {
+    address: '10.0.0.1',
+    floating: [] as string[],
+    hasQuorum: true,
+    listeners: new Set<() => void>(),
+  }
   const renewed: string[] = []
   const changes: IdentityFiles[] = []
   const stop = new AbortController()
@@ -87,6 +92,7 @@ async function machine() {
       crypto,
       clock,
       addresses: () => [state.address, ...state.floating],
+      addressSources: [state],
       disk: new SimulatedDisk(random).mount(),
       log: silent,
       signal: stop.signal,
@@ -133,7 +139,8 @@ t.test('a new address is soon added to the certificate', async (t) => {
   t.same(renewed, [], 'a valid certificate is kept')
   for (const address of ['10.0.0.2', '192.168.1.9']) {
     state.address = address
-    await time.runFor(minuteMs)
+    for (const listener of state.listeners) listener()
+    await time.runFor(2000)
     t.same((await facts())?.addresses, ['127.0.0.1', address])
   }
   t.equal(renewed.length, 2)

@@ -23,11 +23,11 @@ t.test('the timers of an idle worker share the wake-ups of its heartbeats', asyn
   firedMs.length = 0
   await cluster.runFor(minuteMs)
   const wakeUps = new Set(firedMs).size
-  // The check of the quorum and the machine's conditions keep their own pace.
+  // The machine's conditions keep their own pace.
   t.ok(
-    wakeUps >= heartbeatsPerMinute * 0.99 && wakeUps <= heartbeatsPerMinute + 30,
+    wakeUps >= heartbeatsPerMinute * 0.99 && wakeUps <= heartbeatsPerMinute + 10,
     `${wakeUps} wake-ups`,
   )
-  // One more loop with a period of a second exceeds this.
-  t.ok(firedMs.length <= 1520, `${firedMs.length} timers`)
+  // One more loop with a period of 5 s exceeds this.
+  t.ok(firedMs.length <= 1075, `${firedMs.length} timers`)
 })

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { SeededRandom } from '../../src/base/random.ts'
-import { Sleeper, untilTickMs } from '../../src/ports/clock.ts'
+import { atNextTick, Sleeper, untilTickMs } from '../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 
 const limitMs = 10_000
@@ -41,4 +41,22 @@ t.test('loops that began at different times wake together, once in each period',
     [1251, 1500],
   ] as const)
     t.equal(nowMs + untilTickMs({ monotonicMs: () => nowMs }, 250), dueMs)
+})
+
+t.test('work runs at the tick after a request, even one that comes during a run', async (t) => {
+  const { time, stop } = createSleeper()
+  const clock = new SimulatedClock(time, new SeededRandom(2))
+  let runs = 0
+  const request = atNextTick({ clock, signal: stop.signal }, 250, () => {
+    runs += 1
+    if (runs === 1) request()
+  })
+  request()
+  t.equal(runs, 0)
+  await time.runFor(limitMs)
+  t.same([runs, time.pending], [2, 0])
+  request()
+  stop.abort()
+  await time.runFor(limitMs)
+  t.equal(runs, 2)
 })

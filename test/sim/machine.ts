@@ -245,6 +245,7 @@ export class SimulatedMachine {
   changeAddress(address: string): void {
     this.#environment.endpoints.setAddress(this.host, address)
     this.#process?.loseConnections()
+    this.floating.linkChanged()
   }
 
   /** Undefined while no process runs. */

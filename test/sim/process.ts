@@ -428,6 +428,7 @@ export class SimulatedProcess {
       entropy,
       crypto,
       addresses: () => [address(), ...this.#agent!.floatingAddresses.certified],
+      addressSources: [core, this.#agent!.floatingAddresses],
       store: core.store,
       clock: this.clock,
       log: this.#log,
@@ -477,6 +478,7 @@ export class SimulatedProcess {
       listen: { host: machine.host, port: peerPort },
       address: {
         initial: this.#options.address(),
+        watch: (listener) => this.#options.floatingDevice.watchSubnets(listener),
         configured: this.#options.configuredAddress,
         local: () => [{ address: this.#options.address(), isReachableFromOutside: true }],
       },

@@ -3,19 +3,21 @@
  * the cluster can still boot new machines when the first boot node is gone. The setting
  * `boot-nodes` switches this off.
  */
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import { findBootLink } from '../../core/netboot/boot-link.ts'
 import { isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
-import { readLocalRecord } from '../../node/cluster-state/record-access.ts'
+import { follow } from '../../node/cluster-state/follow.ts'
+import { RecordView } from '../../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../../node/replica/store-access.ts'
 import { readBootCardMac } from '../../platform/host/network-cards.ts'
 import { networkLinks } from '../../platform/sockets/datagrams.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { atNextTick, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { kernelArgument } from '../machine/machine.ts'
 
-/** How soon a change of the setting takes effect. */
+/** The pause between two searches for the link. */
 const checkMs = 5000
 
 /** The name of the link over which this machine booted; undefined while it has no address there. */
@@ -39,7 +41,7 @@ export async function ownBootLink(): Promise<string | undefined> {
 }
 
 export interface BootOthersOptions {
-  readonly store: Pick<StoreAccess, 'range'>
+  readonly store: Pick<StoreAccess, 'range' | 'watch'>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -50,11 +52,11 @@ export interface BootOthersOptions {
 
 /** Calls `serve` each time `boot-nodes` becomes `all`. Runs until `signal` aborts. Never rejects. */
 export async function bootOthersWhileAllowed(options: BootOthersOptions): Promise<void> {
-  const { store, clock, log, signal, findLink, serve } = options
+  const { log, signal, findLink, serve } = options
   let serving: AbortController | undefined
-  while (!signal.aborted) {
+  const check = new CoalescedTask(async () => {
     try {
-      const settings = await readLocalRecord(store, clusterSettings, 'cluster')
+      const settings = view.get('cluster')
       const isAllowed = settings !== undefined && settings.value.bootNodes !== 'linked'
       const link = isAllowed && serving === undefined ? await findLink() : undefined
       if (link !== undefined) {
@@ -63,11 +65,13 @@ export async function bootOthersWhileAllowed(options: BootOthersOptions): Promis
       } else if (!isAllowed) {
         serving?.abort()
         serving = undefined
-      }
+      } else if (serving === undefined) checkLater()
     } catch (error) {
-      // While the setting cannot be read, this machine continues as before.
-      log.debug('cannot read the setting for boot nodes', { cause: describeError(error) })
+      log.debug('cannot find the boot link', { cause: describeError(error) })
+      checkLater()
     }
-    await sleep(clock, checkMs, signal)
-  }
+  })
+  const checkLater = atNextTick(options, checkMs, () => check.request())
+  const view = new RecordView(clusterSettings, () => check.request())
+  await follow({ ...options, range: clusterSettings.range, copy: view })
 }

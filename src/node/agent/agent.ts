@@ -205,7 +205,7 @@ export class Agent {
     void this.#heartbeatLoop.run(signal)
     this.#registration.request()
     void this.#devices.run(signal)
-    void this.floatingAddresses.run()
+    this.floatingAddresses.start()
     this.#hostUnits.start()
     void this.#placedUnits.run(signal)
     void this.#resources.addresses.machineOverlay.run()

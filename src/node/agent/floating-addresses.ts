@@ -12,7 +12,7 @@ import { afterProbe, type Claim } from '../../core/network/floating.ts'
 import { mac } from '../../core/records/fields.ts'
 import { floatingAddresses } from '../../core/records/keyspace.ts'
 import { floatingSubnetsMax } from '../../core/records/schemas/machine.ts'
-import { pollUntil, sleep, Sleeper, untilTickMs } from '../../ports/clock.ts'
+import { pollUntil, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
@@ -44,11 +44,15 @@ export interface FloatingAddressesOptions extends RetryContext, AgentOptions {
 }
 
 export class FloatingAddresses {
+  /** Called after each change of the records. */
+  readonly listeners = new Set<() => void>()
   readonly #options: FloatingAddressesOptions
   readonly #task = new CoalescedTask(() => this.#update())
+  readonly #nextRound = new CoalescedTask(() => this.#runNextRound())
   readonly #records = new RecordView(floatingAddresses, () => {
     this.#changedMs = this.#options.clock.monotonicMs()
     this.#task.request()
+    for (const listener of this.listeners) listener()
   })
   /** The addresses that are assigned to this machine. Until the records are read, those that the kernel has. */
   readonly #claims = new Map<string, Claim>()
@@ -63,20 +67,31 @@ export class FloatingAddresses {
     this.#options = options
   }
 
-  /** Runs until the signal aborts. Never rejects. */
-  async run(): Promise<void> {
-    const { clock, signal } = this.#options
+  /** Works until the signal aborts. */
+  start(): void {
     this.#reportedSubnets = this.subnets
     // After a restart, the local copy may be older than the records that the previous agent has acted on.
     const { range } = floatingAddresses
     void follow({ ...this.#options, range, copy: this.#records, consistency: 'linearizable' })
-    const sleeper = new Sleeper(clock, signal)
-    while (!signal.aborted) {
-      this.#reportSubnets()
-      this.#task.request()
-      const isProbing = this.#claims.size > 0 && !this.#isConfirmed
-      await sleeper.sleep(isProbing ? probeEveryMs : untilTickMs(clock, announceEveryMs))
-    }
+    this.#options.floatingDevice.watchSubnets(() => this.#nextRound.request())
+    this.#task.request()
+  }
+
+  async #runNextRound(): Promise<void> {
+    const { clock, signal } = this.#options
+    const isProbing = this.#claims.size > 0 && !this.#isConfirmed
+    await sleep(clock, isProbing ? probeEveryMs : untilTickMs(clock, announceEveryMs), signal)
+    if (signal.aborted) return
+    this.#continueRounds()
+    this.#reportSubnets()
+    this.#task.request()
+  }
+
+  /** Without addresses and failures, only a change of the records or of the links starts another round. */
+  #continueRounds(): void {
+    const hasAddresses = this.#records.items.size + this.#claims.size > 0
+    if (hasAddresses || this.#hasFailed || this.#loggedCause !== undefined)
+      this.#nextRound.request()
   }
 
   /** The field `floatingSubnets` of this machine's record. */
@@ -152,6 +167,7 @@ export class FloatingAddresses {
       if (cause !== this.#loggedCause) log.warn('cannot update the floating addresses', { cause })
       this.#loggedCause = cause
     }
+    this.#continueRounds()
   }
 
   async #readKernel(): Promise<void> {

@@ -31,6 +31,8 @@ export interface QuorumWatchOptions extends IncidentFileOptions {
   readonly machine: () => { readonly id: string; readonly name: string }
   readonly send: Send
   readonly entropy: Entropy
+  /** Resolves when this process first runs a member. Until then, it cannot lose the quorum. */
+  readonly memberStarted: Promise<void>
   readonly signal: AbortSignal
 }
 
@@ -38,16 +40,16 @@ interface Watch extends QuorumWatchOptions {
   readonly file: IncidentFile
 }
 
-/** Runs until `signal` aborts. Never rejects. */
+/** Works until `signal` aborts. Never rejects. */
 export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
-  const { log, signal } = options
+  const { log, signal, memberStarted } = options
   const watch = { ...options, file: new IncidentFile(options) }
   let incident = await watch.file.read()
   while (!signal.aborted) {
     try {
       if (incident !== undefined && incident.resolvedMs === undefined)
         await fireUntilResolved(watch, incident)
-      const nextLoss = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
+      const nextLoss = memberStarted.then(() => waitUntil(watch, isCutOffVoter, quorumLost.forMs))
       // Stop retrying the resolution at the next quorum loss. The new alert has the same fingerprint, so a late
       // resolution would clear the new alert.
       if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', nextLoss)

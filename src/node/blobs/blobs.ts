@@ -101,6 +101,7 @@ export class Blobs {
    * this node is a member itself.
    */
   #isHandedOver = false
+  readonly #firstBlob = Promise.withResolvers<void>()
 
   constructor(options: BlobsOptions) {
     this.#options = options
@@ -116,6 +117,7 @@ export class Blobs {
    * `expectedDigest`, and with the errors of `BlobFiles.receive`.
    */
   async receive(chunks: AsyncIterable<Uint8Array>, expectedDigest?: string): Promise<string> {
+    this.#firstBlob.resolve()
     const expected = expectedDigest === undefined ? undefined : blobFile(expectedDigest)
     const digest = await this.#files.receive(chunks, expected)
     this.#unusedSinceMs.delete(digest)
@@ -206,9 +208,14 @@ export class Blobs {
     )
   }
 
-  /** Copies missing blobs to this node while it is a member, and removes unused ones. Never rejects. */
-  async run(): Promise<void> {
+  /**
+   * Copies missing blobs to this node while it is a member, and removes unused ones. Begins when the node has a member
+   * or a blob. Never rejects.
+   */
+  async run(memberStarted = Promise.resolve()): Promise<void> {
     const { clock, log, signal } = this.#options
+    const stored = await this.#files.list().catch(() => undefined)
+    if (stored?.length === 0) await Promise.race([memberStarted, this.#firstBlob.promise])
     while (!signal.aborted) {
       await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
       try {
@@ -415,6 +422,7 @@ export class Blobs {
   /** Copies a missing blob from `sources` or the members. Resolves with true if this node then has the blob. */
   #ensureLocalCopy(digest: string, sources: readonly string[]): Promise<boolean> {
     const { log, signal } = this.#options
+    this.#firstBlob.resolve()
     return this.#changes.run(digest, async () => {
       if (await this.#hasAndDelayRemoval(digest)) return true
       const machines = [...new Set([...sources, ...this.#otherMembers])]

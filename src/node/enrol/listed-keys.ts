@@ -24,6 +24,8 @@ export const removedKeysMax = 10_000
 export class ListedKeys implements RangeCopy {
   /** The records that `follow` (`node/cluster-state/follow.ts`) copies to this object. */
   readonly range = keySummaries.range
+  /** Called after each change. */
+  readonly listeners = new Set<() => void>()
   readonly #isUpToDate: () => boolean
   readonly #onRemoved: () => void
   /** Keyed by machine id. */
@@ -86,6 +88,7 @@ export class ListedKeys implements RangeCopy {
     for (const machineId of unlisted) hasRemoved = this.#unlist(machineId) || hasRemoved
     // Call `onRemoved` after the first list too: streams accepted before it were not checked against any list.
     if (hasRemoved || isFirst) this.#onRemoved()
+    for (const listener of this.listeners) listener()
   }
 
   change(events: readonly StoreEvent[], at: number): void {
@@ -99,6 +102,7 @@ export class ListedKeys implements RangeCopy {
       hasRemoved = isRemoved || hasRemoved
     }
     if (hasRemoved) this.#onRemoved()
+    for (const listener of this.listeners) listener()
   }
 
   /** Applies an admission record. Returns true if this removes or replaces a listed key. */

@@ -51,8 +51,7 @@ export interface CopySenderOptions {
   /** The members on other machines that are not lost, the preferred ones first. */
   readonly candidates: () => readonly string[]
   readonly isInOwnDomain: (machine: string) => boolean
-  /** Called at the beginning of each round. */
-  readonly onRound: () => void
+  readonly signal: AbortSignal
   readonly connect: (machine: string) => Promise<HolderConnection>
 }
 
@@ -96,24 +95,32 @@ export class CopySender {
   )
   /** The machines that a send task is using or trying, so that the two tasks choose different holders. */
   readonly #chosen = new Set<string>()
+  readonly #rounds = new CoalescedTask(() => this.#runRounds())
 
   constructor(options: CopySenderOptions) {
     this.#options = options
   }
 
-  /** Runs until `signal` aborts. Never rejects. */
-  async run(signal: AbortSignal): Promise<void> {
-    const { runs, clock, candidates, onRound } = this.#options
+  /** Works until the signal aborts. */
+  start(): void {
+    const { runs, signal } = this.#options
     // A container may start and be removed between two rounds.
     runs.watch(() => this.#trackNewRuns(), signal)
     this.#trackNewRuns()
-    while (!signal.aborted) {
+    signal.addEventListener('abort', () => this.#rounds.request())
+  }
+
+  /** Ends when no run is tracked. */
+  async #runRounds(): Promise<void> {
+    const { clock, candidates, signal } = this.#options
+    await sleep(clock, untilTickMs(clock, roundMs), signal)
+    while (this.#tracked.size > 0 && !signal.aborted) {
       const nextRound = sleep(clock, untilTickMs(clock, roundMs), signal)
-      onRound()
       this.#forgetRemovedRuns()
       if (this.#tracked.size > 0 && candidates().length > 0) await this.#copyNewLines()
       await nextRound
     }
+    if (!signal.aborted) return
     for (const { watch } of this.#tracked.values()) watch?.abort()
     for (const timer of this.#newInstances.values()) timer.cancel()
   }
@@ -140,6 +147,7 @@ export class CopySender {
     const state = { isStale: true, watch: undefined, roundsAfterRemoval: 0 }
     const tracked = { ...state, run, copy: copyOf(run, []) }
     this.#tracked.set(keyOf(run), tracked)
+    this.#rounds.request()
     return tracked
   }
 

@@ -2,7 +2,6 @@
  * The log service of one node. It serves unit output to other machines, fetches their output for the API, copies
  * the last lines of local containers to members, and forwards output to syslog.
  */
-import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
@@ -66,6 +65,7 @@ const readersMax = 2048
 /** The part of `ClusterCore` that this folder uses. */
 export interface LogsCluster {
   readonly store: StoreAccess
+  readonly machines: { readonly listeners: Set<() => void> }
   readonly connections: Pick<PeerConnections, 'callStreamTo' | 'hasCallStreamTo' | 'openTransferTo'>
   knownMembers(): readonly { readonly machineId: string }[]
   machine(id: string): MachineSummary | undefined
@@ -113,6 +113,7 @@ export class NodeLogs implements LogAccess {
   #readers = 0
   /** Undefined until `start`. */
   #node: StartedNode | undefined
+  #saved: SavedCopies | undefined
   #syslogProgress: SyslogProgress | undefined
 
   constructor(options: NodeLogsOptions) {
@@ -122,21 +123,21 @@ export class NodeLogs implements LogAccess {
   /** Begins to copy and to forward the output of this machine. */
   start(node: StartedNode): void {
     this.#node = node
-    const { runs, disk, signal } = node
+    const { runs, signal } = node
     const core = this.#options.core()
     const statusOf = (machine: string) => core.machine(machine)?.status
-    const saved = new SavedCopies({ ...this.#options, copies: this.#copies, disk, statusOf })
-    const updateSaved = new CoalescedTask(() => saved.update())
+    this.#saved = new SavedCopies({ ...this.#options, ...node, copies: this.#copies, statusOf })
+    core.machines.listeners.add(this.#saved.updateSoon)
     const sender = new CopySender({
       ...this.#options,
       runs,
       candidates: () => this.#candidates(),
       isInOwnDomain: (machine) =>
         this.#domainOf(machine) === this.#domainOf(this.#options.machineId),
-      onRound: () => updateSaved.request(),
+      signal,
       connect: (machine) => core.connections.callStreamTo(machine),
     })
-    void sender.run(signal)
+    sender.start()
     void this.#forwardToSyslog(node)
   }
 
@@ -299,6 +300,7 @@ export class NodeLogs implements LogAccess {
           : this.#copies.put(machine, withGenerationUpTo(copy, placement.createRevision)))
       if (!isStored) refused.push(unit)
     }
+    this.#saved?.updateSoon()
     this.#node?.metrics.gauge('jangada_log_copies_bytes', this.#copies.bytes)
     return refused
   }

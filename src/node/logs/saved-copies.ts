@@ -6,9 +6,10 @@
 import { pack } from 'msgpackr/pack'
 import { unpack } from 'msgpackr/unpack'
 import * as Type from 'typebox'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
-import type { Clock } from '../../ports/clock.ts'
+import { atNextTick, type Clock } from '../../ports/clock.ts'
 import { type Disk, makeDurableDirectory, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -16,6 +17,7 @@ import { type CopyStore, sizeOfCopy } from './copy-store.ts'
 import { runCopySchema } from './messages.ts'
 
 const directory = 'log-copies'
+const updateWithinMs = 2500
 /** Saved copies expire, because log lines may be sensitive and a machine may never return. */
 const keptMs = 7 * 86_400_000
 /** The size limit of all files together, as measured by `sizeOfCopy`. They are on the same disk as the Raft log. */
@@ -30,11 +32,15 @@ export interface SavedCopiesOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly log: Log
+  readonly signal: AbortSignal
   /** Undefined while the record of the machine is not known. */
   readonly statusOf: (machine: string) => MachineRecord['status'] | undefined
 }
 
 export class SavedCopies {
+  /** Call this when the copies or the status of a machine have changed. */
+  readonly updateSoon: () => void
+  readonly #task = new CoalescedTask(() => this.#update())
   readonly #options: SavedCopiesOptions
   /** Keyed by machine. `savedMs` is on the wall clock. */
   readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
@@ -44,10 +50,12 @@ export class SavedCopies {
 
   constructor(options: SavedCopiesOptions) {
     this.#options = options
+    this.updateSoon = atNextTick(options, updateWithinMs, () => this.#task.request())
+    this.#task.request()
   }
 
-  /** The first call loads the files, and later calls write and remove them. Calls must not overlap. Never rejects. */
-  async update(): Promise<void> {
+  /** The first call loads the files, and later calls write and remove them. Never rejects. */
+  async #update(): Promise<void> {
     const { copies, clock, log, statusOf } = this.#options
     try {
       if (!this.#isLoaded) return await this.#load()
@@ -62,7 +70,10 @@ export class SavedCopies {
         const isDown = (statusOf(machine) ?? 'ready') !== 'ready'
         if (isDown && !this.#savedOrSkipped.has(machine)) await this.#save(machine)
       }
+      // Files expire by the wall clock, whose steps no timer follows.
+      if (this.#files.size > 0) this.updateSoon()
     } catch (error) {
+      this.updateSoon()
       log.debug('cannot keep the copies of lost machines on disk', { cause: describeError(error) })
     }
   }
@@ -92,6 +103,7 @@ export class SavedCopies {
       }
     }
     this.#isLoaded = true
+    this.updateSoon()
   }
 
   async #save(machine: string): Promise<void> {

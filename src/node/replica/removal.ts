@@ -41,7 +41,8 @@ export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
   const { localStore, otherMembers, clock, log, signal, onRemoved } = options
   const sleeper = new Sleeper(clock, signal)
   while (!signal.aborted) {
-    await sleeper.sleep(untilTickMs(clock, checkEveryMs))
+    const remainingMs = Math.max(0, leaderSilentMs - (localStore()?.member.staleForMs ?? 0))
+    await sleeper.sleep(untilTickMs(clock, checkEveryMs, remainingMs))
     const store = localStore()
     if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) continue
     try {

@@ -75,9 +75,10 @@ export class Discovery {
     const message = utf8(`jangada-call 1 ${clusterId} ${machineId}`)
     let pauseMs = searchIntervalMsMin
     while (!signal.aborted) {
-      if (msWithoutContact() < contactTimeoutMs) {
+      const remainingMs = contactTimeoutMs - msWithoutContact()
+      if (remainingMs > 0) {
         pauseMs = searchIntervalMsMin
-        await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
+        await sleep(clock, untilTickMs(clock, checkEveryMs, remainingMs), signal)
         continue
       }
       if (pauseMs === searchIntervalMsMin)

@@ -4,12 +4,12 @@
  */
 import type { LocalAddress } from '../../base/network/local-address.ts'
 import { announcedAddress } from '../../core/addresses/announced.ts'
-import { type Clock, Sleeper, untilTickMs } from '../../ports/clock.ts'
+import { atNextTick, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerStreams } from '../../ports/network/streams.ts'
 
 /** Well below the heartbeat timeout (at least 1 s), after which the cluster declares a machine lost. */
-const updateEveryMs = 250
+const updateWithinMs = 250
 
 /** The sources of this machine's addresses. */
 export interface AddressSource {
@@ -19,6 +19,8 @@ export interface AddressSource {
   readonly configured: (local: readonly LocalAddress[]) => string | undefined
   /** All addresses that the machine has now. */
   readonly local: () => readonly LocalAddress[]
+  /** Calls `listener` whenever `local` may have changed. */
+  readonly watch: (listener: () => void) => void
 }
 
 export interface OwnAddressOptions {
@@ -43,13 +45,13 @@ export class OwnAddress {
     return this.#current
   }
 
-  /** Runs until `signal` aborts. Never rejects. */
-  async run(signal: AbortSignal): Promise<void> {
-    const sleeper = new Sleeper(this.#options.clock, signal)
-    while (!signal.aborted) {
-      this.update()
-      await sleeper.sleep(untilTickMs(this.#options.clock, updateEveryMs))
-    }
+  /** Follows the addresses and the connections until `signal` aborts. */
+  start(signal: AbortSignal): void {
+    const { source, streams, clock } = this.#options
+    const updateSoon = atNextTick({ clock, signal }, updateWithinMs, () => this.update())
+    source.watch(updateSoon)
+    streams.listeners.add(updateSoon)
+    this.update()
   }
 
   /**

@@ -17,7 +17,7 @@ import { virtualLink } from '../host/kernel-usage.ts'
 import { loadSocketCalls } from '../sockets/socket-calls.ts'
 import * as arp from './arp.ts'
 import { movedConnectionRules, silenceRules } from './floating-rules.ts'
-import { networkInterfaces } from './interfaces.ts'
+import { networkInterfaces, watchNetworkInterfaces } from './interfaces.ts'
 
 /** The number of the routing protocol marks the routes as ours. `rt_protos` does not assign it. */
 const ourRoutes = 'dev lo table local protocol 74'
@@ -41,6 +41,7 @@ const linkTo = (address: string) =>
 /** The first ARP packet may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => ({
   subnets: () => [...new Set(ethernetLinks().map(({ subnet }) => formatSubnet(subnet)))],
+  watchSubnets: watchNetworkInterfaces,
   held: async () =>
     (await run('ip', `-4 route show ${ourRoutes}`)).match(/(?<=^local )\S+/gm) ?? [],
   take: async (address) => {

@@ -6,6 +6,8 @@
  */
 import { closeSync } from 'node:fs'
 import os from 'node:os'
+import type * as Koffi from 'koffi'
+import { loadKoffi } from '../koffi.ts'
 import { linux, loadSocketCalls, type SocketCalls } from '../sockets/socket-calls.ts'
 
 type Interfaces = ReturnType<typeof os.networkInterfaces>
@@ -33,6 +35,8 @@ const containerLink = /^veth[0-9a-f]{7}$/
 
 /** A list can be wrong if a link was deleted while the kernel produced it. So no list is kept for longer than this. */
 const ageMsMax = 60_000
+/** Without netlink, listeners must look for changes themselves. */
+const pollEveryMs = 250
 
 let cache: InterfaceCache | undefined
 
@@ -47,7 +51,13 @@ export const networkInterfaces = (): Interfaces => cache?.read() ?? os.networkIn
  * mounted noexec, or if the kernel refuses the socket; `networkInterfaces` then works without a cache.
  */
 export function cacheNetworkInterfaces(codeDirectory: string): void {
-  cache ??= new InterfaceCache(loadSocketCalls(codeDirectory))
+  cache ??= new InterfaceCache(codeDirectory)
+}
+
+/** Calls `listener` whenever `networkInterfaces` may have changed. Does not keep the process alive. */
+export function watchNetworkInterfaces(listener: () => void): void {
+  if (cache === undefined) setInterval(listener, pollEveryMs).unref()
+  else cache.listeners.add(listener)
 }
 
 /**
@@ -55,6 +65,9 @@ export function cacheNetworkInterfaces(codeDirectory: string): void {
  * socket reports an overflow.
  */
 class InterfaceCache {
+  readonly listeners = new Set<() => void>()
+  /** The garbage collector would close a handle without a reference. */
+  readonly #readable: Koffi.node.PollHandle
   readonly #calls: SocketCalls
   readonly #socket: number
   readonly #message = Buffer.alloc(messageBytesMax)
@@ -64,27 +77,39 @@ class InterfaceCache {
    */
   readonly #links = new Map<number, string>()
   #interfaces: Interfaces | undefined
-  #listedMs = 0
 
-  constructor(calls: SocketCalls) {
-    this.#calls = calls
-    this.#socket = subscribe(calls)
+  constructor(codeDirectory: string) {
+    this.#calls = loadSocketCalls(codeDirectory)
+    this.#socket = subscribe(this.#calls)
+    const onReadable = (): void => {
+      this.#drain()
+      // libuv stops watching a socket that reports an error, such as an overflow.
+      this.#readable.start(onReadable)
+    }
+    this.#readable = loadKoffi(codeDirectory).node.poll(this.#socket, onReadable)
+    this.#readable.unref()
+    setInterval(() => this.#forgetList(), ageMsMax).unref()
   }
 
   read(): Interfaces {
+    this.#drain()
+    return (this.#interfaces ??= os.networkInterfaces())
+  }
+
+  /** Listeners are called later, because one may be reading now, and Node runs no promises after a callback of koffi. */
+  #forgetList(): void {
+    this.#interfaces = undefined
+    for (const listener of this.listeners) setImmediate(listener)
+  }
+
+  #drain(): void {
     let errno = this.#readNotifications()
-    if (errno !== EAGAIN) {
-      // Notifications were lost. Those that are still queued are older than the lost ones. So drain the queue first,
-      // and then forget all link states.
-      while (errno === ENOBUFS) errno = this.#readNotifications()
-      this.#links.clear()
-      this.#interfaces = undefined
-    }
-    if (this.#interfaces === undefined || performance.now() - this.#listedMs > ageMsMax) {
-      this.#interfaces = os.networkInterfaces()
-      this.#listedMs = performance.now()
-    }
-    return this.#interfaces
+    if (errno === EAGAIN) return
+    // Notifications were lost. Those that are still queued are older than the lost ones. So drain the queue first,
+    // and then forget all link states.
+    while (errno === ENOBUFS) errno = this.#readNotifications()
+    this.#links.clear()
+    this.#forgetList()
   }
 
   /** Reads until `recv` fails, and returns its error: EAGAIN if the queue is empty, ENOBUFS after an overflow. */
@@ -92,7 +117,7 @@ class InterfaceCache {
     for (;;) {
       const length = this.#calls.recv(this.#socket, this.#message, messageBytesMax, 0)
       if (length < 0) return this.#calls.errno()
-      if (this.#isChange(this.#message.subarray(0, length))) this.#interfaces = undefined
+      if (this.#isChange(this.#message.subarray(0, length))) this.#forgetList()
     }
   }
 

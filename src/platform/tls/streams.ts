@@ -88,6 +88,7 @@ export function tlsStreams(options: TlsStreamsOptions): TlsStreams {
 }
 
 class NodeTlsStreams implements TlsStreams {
+  readonly listeners = new Set<() => void>()
   readonly #options: TlsStreamsOptions
   readonly #servers = new Set<Server>()
   readonly #streams = new Set<TlsStream>()
@@ -162,6 +163,7 @@ class NodeTlsStreams implements TlsStreams {
         socket.destroy()
         reject(error)
       }
+      for (const listener of this.listeners) listener()
       this.#opening.set(socket, fail)
       const timer = setTimeout(() => {
         const address = `${to.host}:${to.port}`
@@ -296,11 +298,13 @@ class NodeTlsStreams implements TlsStreams {
       onSocketClosed: () => {
         this.#streams.delete(stream)
         this.#accepted.delete(stream)
+        for (const listener of this.listeners) listener()
       },
       onStalled: () => this.#onLimit('no-progress', peer.remoteAddress),
       onLongBuffer: () => this.#limitBuffers(),
     })
     this.#streams.add(stream)
+    for (const listener of this.listeners) listener()
     return stream
   }
 }

@@ -4,6 +4,8 @@
 export interface FloatingDevice {
   /** The subnets of the Ethernet links that are up, such as `10.77.0.0/24`. Cheap. */
   subnets(): readonly string[]
+  /** Calls `listener` whenever `subnets` may have changed. */
+  watchSubnets(listener: () => void): void
   /** The floating addresses that the kernel has. Rejects with JGD_COMMAND_FAILED. */
   held(): Promise<readonly string[]>
   /** Rejects if the machine cannot answer for the address. */

@@ -24,6 +24,8 @@ export interface PeerStreams extends Streams {
    * close the streams in `except` itself. Returns the number of closed streams.
    */
   closeDisallowedPeers(except?: ReadonlySet<Stream>): number
+  /** Called when the local addresses of the streams may have changed. */
+  readonly listeners: Set<() => void>
   /** The distinct local addresses of the open streams. The address with the most streams comes first. */
   localAddresses(): readonly string[]
   /**

@@ -54,6 +54,17 @@ async function eventMessages(): Promise<string> {
   return events.map(({ message }) => message).join('\n')
 }
 
+await t.test('a change of the links is reported while no address exists', async (t) => {
+  const { id, floating } = cluster.machines[4]!
+  const count = () =>
+    cluster.records.machines.values.find((each) => each.id === id)?.floatingSubnets?.length
+  await cluster.runFor(5000)
+  floating.setSubnets(['10.0.0.0/24', '10.9.0.0/24'])
+  t.ok(await cluster.runUntil(() => count() === 2, 3000))
+  floating.setSubnets(undefined)
+  t.ok(await cluster.runUntil(() => count() === 1, 3000))
+})
+
 await t.test('an address that another host uses is refused', async (t) => {
   const { floating } = cluster.machines[4]!
   cluster.machines[4]!.pause()
@@ -173,14 +184,14 @@ await t.test('a machine hands its address over before it shuts down', async (t) 
 await t.test('an address skips a machine that has lost its link, or cannot take it', async (t) => {
   const holder = await settle()
   for (const { floating } of cluster.machines) floating.takeError = new Error('no packet sockets')
-  holder.floating.subnets = []
+  holder.floating.setSubnets([])
   await cluster.runFor(5000)
   t.equal(holderNames(), '')
   t.match(
     await eventMessages(),
     /cannot take 10.0.0.50: no packet sockets[^]*no machine holds 10.0.0.50/,
   )
-  holder.floating.subnets = undefined
+  holder.floating.setSubnets(undefined)
   holder.floating.takeError = undefined
   t.ok(await cluster.runUntil(() => isAgreed() && holders()[0] === holder, timeoutMs))
 })

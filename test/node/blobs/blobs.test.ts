@@ -98,7 +98,7 @@ class Cluster {
       members: () => this.members,
       isThisMachineRestrictedWorker: () => machineId === worker,
     })
-    void blobs.run()
+    void blobs.run(machineId === worker ? new Promise(() => undefined) : Promise.resolve())
     return { blobs, transfers, disk }
   }
 

@@ -198,6 +198,7 @@ t.test('an event reports a machine that announces an unreachable address', async
   const cluster = await startCluster(4)
   const [machine] = votersOf(cluster).filter((each) => each !== cluster.leader?.machine)
   machine!.configuredAddress = '192.168.50.3'
+  machine!.floating.linkChanged()
   const lastEvent = async (): Promise<string | undefined> =>
     (await eventMessages(cluster, 'machine.unreachable')).at(-1)
   await cluster.runFor(20_000)
@@ -207,6 +208,7 @@ t.test('an event reports a machine that announces an unreachable address', async
   )
   t.ok(hasAllVoters(cluster, 3), 'the machine is still a voter')
   machine!.configuredAddress = undefined
+  machine!.floating.linkChanged()
   t.ok(await cluster.runUntil(() => hasRecovered(cluster, 3), timeoutMs))
   await cluster.runFor(20_000)
   t.equal(

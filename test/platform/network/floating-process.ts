@@ -9,7 +9,8 @@ import { kernelFloatingDevice } from '../../../src/platform/network/floating-add
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 import type { FloatingDevice } from '../../../src/ports/network/floating-addresses.ts'
 
-export type Call = [keyof FloatingDevice, string] | ['apply', OverlayTables]
+export type Call =
+  [Exclude<keyof FloatingDevice, 'watchSubnets'>, string] | ['apply', OverlayTables]
 
 const device = kernelFloatingDevice(process.argv[2] ?? '')
 const overlay = new KernelOverlay()

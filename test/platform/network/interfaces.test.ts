@@ -34,6 +34,9 @@ const addContainerLink = (id: number): string =>
   `ip link add veth${1_000_000 + id} master docker0 up type veth peer veth${2_000_000 + id}
   ip link set veth${2_000_000 + id} up`
 
+const fillSocket = `ip link add veth1000001 type veth peer veth2000001
+  seq 1000 3000 | sed 's/^/link set veth1000001 up mtu /' | ip -batch -`
+
 const options = { skip: cannotMakeNamespaces }
 
 t.test('changes of addresses, carrier and MAC address are seen at once', options, async (t) => {
@@ -76,8 +79,6 @@ t.test('interfaces are not reread when containers start or stop', options, async
 })
 
 t.test('a change is seen even if the kernel drops the notification', options, async (t) => {
-  const fillSocket = `ip link add veth1000001 type veth peer veth2000001
-    seq 1000 3000 | sed 's/^/link set veth1000001 up mtu /' | ip -batch -`
   const [, listing] = await listAfter(
     t,
     addCard,
@@ -85,4 +86,13 @@ t.test('a change is seen even if the kernel drops the notification', options, as
     ip address add 10.77.1.1/24 dev eth0`,
   )
   t.same(listing?.addresses, [`eth0 10.77.0.1 ${mac}`, `eth0 10.77.1.1 ${mac}`])
+})
+
+t.test('a change wakes the listeners, also during and after an overflow', options, async (t) => {
+  const add = (subnet: number): string => `ip address add 10.77.${subnet}.1/24 dev eth0 # wakes`
+  const listings = await listAfter(t, addCard, add(1), `${fillSocket}; ${add(2)}`, add(3))
+  t.same(
+    listings.map(({ addresses }) => addresses.length),
+    [1, 2, 3, 4],
+  )
 })

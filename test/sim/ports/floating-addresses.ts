@@ -22,16 +22,27 @@ export class SimulatedFloatingDevice {
   /** This machine's ARP table: the last machine that has announced each address. */
   readonly heard = new Map<string, SimulatedFloatingDevice>()
   readonly #link: SimulatedLink
-  /** Replaces the subnet of the machine's address. */
-  subnets: readonly string[] | undefined
+  /** Those of the current process. */
+  readonly #listeners = new Set<() => void>()
+  #otherSubnets: readonly string[] | undefined
   takeError: Error | undefined
 
   constructor(link = noLink) {
     this.#link = link
   }
 
+  /** Replaces the subnet of the machine's address. */
+  setSubnets(subnets: readonly string[] | undefined): void {
+    this.#otherSubnets = subnets
+    this.linkChanged()
+  }
+
+  linkChanged(): void {
+    for (const listener of this.#listeners) listener()
+  }
+
   get #subnets(): readonly string[] {
-    return this.subnets ?? [subnetOf(this.#link.address())]
+    return this.#otherSubnets ?? [subnetOf(this.#link.address())]
   }
 
   #neighboursOn(address: string): readonly SimulatedFloatingDevice[] {
@@ -41,8 +52,10 @@ export class SimulatedFloatingDevice {
   /** The port for one process, which ends with its clock. */
   connect(clock: Clock): FloatingDevice {
     const hasLink = (address: string): boolean => this.#subnets.includes(subnetOf(address))
+    this.#listeners.clear()
     return {
       subnets: () => this.#subnets,
+      watchSubnets: (listener) => void this.#listeners.add(listener),
       held: async () => [...this.addresses],
       take: async (address) => {
         await sleep(clock, 30)

@@ -68,6 +68,7 @@ export const noBroadcasts: Broadcasts = {
 /** The address source of a machine whose address never changes. */
 export const fixedAddress = (address: string): AddressSource => ({
   initial: address,
+  watch: () => undefined,
   configured: () => undefined,
   local: () => [{ address, isReachableFromOutside: true }],
 })

@@ -88,6 +88,7 @@ export class SimulatedEndpoints {
 }
 
 export class SimulatedStreams implements PeerStreams {
+  readonly listeners = new Set<() => void>()
   readonly host: string
   readonly #endpoints: SimulatedEndpoints
   readonly #network: SimulatedNetwork
@@ -338,11 +339,13 @@ export class SimulatedStreams implements PeerStreams {
     const end: StreamEnd = new StreamEnd(this.#network, hosts, peer, {
       onClosed: () => {
         this.#ends.delete(end)
+        for (const listener of this.listeners) listener()
         if (end.isDelivering) this.#delivering.add(end)
       },
       onFinished: () => this.#delivering.delete(end),
     })
     this.#ends.add(end)
+    for (const listener of this.listeners) listener()
     return end
   }
 }
