@@ -69,12 +69,8 @@ async function machine() {
       publicKeySpki: key.publicKeySpki,
       addresses,
     })
-  const state = {
-    address: '10.0.0.1',
-    floating: [] as string[],
-    hasQuorum: true,
-    listeners: new Set<() => void>(),
-  }
+  const listeners = new Set<() => void>()
+  const state = { address: '10.0.0.1', floating: [] as string[], hasQuorum: true, listeners }
   const renewed: string[] = []
   const changes: IdentityFiles[] = []
   const stop = new AbortController()
@@ -88,9 +84,7 @@ async function machine() {
   const startRenewal = (stored: Partial<IdentityFiles> = {}): void =>
     void keepCertificateValid({
       files: { ...files, ...stored },
-      key,
-      crypto,
-      clock,
+      ...{ key, crypto, clock },
       addresses: () => [state.address, ...state.floating],
       addressSources: [state],
       disk: new SimulatedDisk(random).mount(),
