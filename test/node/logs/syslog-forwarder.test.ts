@@ -21,6 +21,7 @@ async function startMachine() {
       store,
       connections: {} as never,
       knownMembers: () => [],
+      machines: { listeners: new Set<() => void>() },
       machine: () => undefined,
     }),
     clock: new SimulatedClock(time, fixture.random.fork()),

@@ -57,6 +57,7 @@ async function startLeader(t: Test) {
     url: () => 'http://10.77.0.1:7380/',
     machine: () => ({ id: ids.n1, name: 'n1' }),
     memberStore: () => store,
+    memberStarted: Promise.resolve(),
     forwarder: () => ({
       callLeader: (method: string, body: unknown): Promise<unknown> =>
         alerting.methods().calls.get(method)!(body, {} as CallContext),
