@@ -431,14 +431,13 @@ export class Member {
    */
   async #append(effect: AppendEffect): Promise<void> {
     const restore = effect.snapshot && this.#snapshots.prepareRestore(effect.snapshot)
+    this.#appendStartsMs.push(this.#options.clock.monotonicMs())
     const earlierAppends = this.#appends
     const { promise, resolve: reported } = Promise.withResolvers<void>()
     this.#appends = promise
-    this.#appendStartsMs.push(this.#options.clock.monotonicMs())
     try {
       await this.#options.log.append(effect)
       await earlierAppends
-      this.#appendStartsMs.shift()
       if (restore !== undefined) {
         this.#applier.reset()
         const store = await restore()
@@ -452,6 +451,7 @@ export class Member {
       return
     }
     reported()
+    this.#appendStartsMs.shift()
     if (this.#stopped) return
     for (const message of effect.whenDurable) this.#send(message)
     this.#step({ kind: 'appended', token: effect.token })
