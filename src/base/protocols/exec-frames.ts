@@ -5,6 +5,7 @@
  */
 import { ByteWriter } from '../encoding/byte-writer.ts'
 import { concat, fromUtf8, utf8 } from '../encoding/bytes.ts'
+import { parseJson } from '../encoding/parse-json.ts'
 
 export const execPayloadMax = 65_536
 const headerBytes = 5
@@ -37,13 +38,7 @@ export function* encodeExec(type: Type, payload: Uint8Array): Generator<Uint8Arr
 export const encodeExecJson = (type: Type, value: unknown): Generator<Uint8Array> =>
   encodeExec(type, utf8(JSON.stringify(value)))
 
-export const readExecJson = ({ payload }: ExecFrame): unknown => {
-  try {
-    return JSON.parse(fromUtf8(payload)) as unknown
-  } catch {
-    return undefined
-  }
-}
+export const readExecJson = ({ payload }: ExecFrame): unknown => parseJson(fromUtf8(payload))
 
 /**
  * Stops at the first invalid frame, and does not throw. The caller notices because no `end` or `exit` has arrived.

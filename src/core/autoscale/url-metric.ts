@@ -1,4 +1,5 @@
 /** Finds the number in the response of an autoscaler's URL. */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 
 export type UrlMetric =
   | { readonly kind: 'number'; readonly value: number }
@@ -16,12 +17,8 @@ const failed = (reason: string): UrlMetric => ({ kind: 'failed', reason })
  */
 export function parseUrlMetric(body: string, field: string | undefined): UrlMetric {
   if (field === undefined) return numberIn(body, 'the response')
-  let value: unknown
-  try {
-    value = JSON.parse(body)
-  } catch {
-    return failed('the response is not JSON')
-  }
+  let value = parseJson(body)
+  if (value === undefined) return failed('the response is not JSON')
   for (const key of field.split('.')) {
     if (typeof value !== 'object' || value === null || !Object.hasOwn(value, key)) {
       return failed('the response lacks the field')

@@ -1,4 +1,5 @@
 /** `security_opt`. As in Docker Compose, the client reads a seccomp profile that belongs to the project. */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { lacksFiles } from './load.ts'
 import { localPath } from './mounts.ts'
@@ -25,14 +26,8 @@ function withProfile({ project }: ServiceContext, item: Field, option: string): 
   return `seccomp=${compactJson(text)}`
 }
 
-function isJsonObject(text: string): boolean {
-  try {
-    JSON.parse(text)
-    return text.trimStart().startsWith('{')
-  } catch {
-    return false
-  }
-}
+const isJsonObject = (text: string): boolean =>
+  text.trimStart().startsWith('{') && parseJson(text) !== undefined
 
 /**
  * Removes whitespace without parsing, because `JSON.parse` would round the 64-bit arguments of system calls. Also

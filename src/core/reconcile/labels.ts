@@ -2,6 +2,7 @@
  * An agent recognises its own containers by their names and labels. The engine stores both, so the agent finds its
  * containers again after a restart, even without its state directory.
  */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { memoize } from '../../base/collections/memoize.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
 import type { StopHooks, StopRule } from '../../base/units/lifecycle.ts'
@@ -220,11 +221,7 @@ export function hostUnitOf(
 
 /** The label of a foreign container may be anything. */
 function readPreStop(text = ''): StopHooks | undefined {
-  try {
-    return text === '' ? undefined : (JSON.parse(text) as StopHooks)
-  } catch {
-    return undefined
-  }
+  return text === '' ? undefined : (parseJson(text) as StopHooks | undefined)
 }
 
 function readCount(text: string | undefined): number | undefined {

@@ -4,6 +4,7 @@
  * unknown version.
  */
 import { type Static, type TSchema } from 'typebox'
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { schemaGuard, withKnownFields } from './schema-guard.ts'
 import { assert, AssertionError } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -79,12 +80,7 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
       utf8(JSON.stringify(withKnownFields(schema, JSON.parse(fromUtf8(value)) as Static<S>))),
     read: (item) => {
       if (!item.key.startsWith(prefix)) return undefined
-      let value: unknown
-      try {
-        value = JSON.parse(fromUtf8(item.value))
-      } catch {
-        return undefined
-      }
+      const value = parseJson(fromUtf8(item.value))
       if (!isValid(value)) return undefined
       return {
         key: item.key,

@@ -8,6 +8,7 @@ import { once } from 'node:events'
 import { chmod, link, open, rename, rm, stat } from 'node:fs/promises'
 import { createReadStream } from 'node:fs'
 import path from 'node:path'
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { verified } from '../../node/blobs/verify.ts'
 import { isBinary } from '../../platform/assets.ts'
@@ -165,13 +166,9 @@ export async function startRollbackWatchdog(file: string, stateDirectory: string
  */
 async function readProgramInfo(file: string): Promise<ProgramInfo> {
   const output = await runCommand(file, ['release-info'], { timeoutMs: infoTimeoutMs })
-  try {
-    const { version, featureLevel } = JSON.parse(output) as Partial<ProgramInfo>
-    if (typeof version === 'string' && Number.isInteger(featureLevel))
-      return { version, featureLevel: Number(featureLevel) }
-  } catch {
-    // Reported below.
-  }
+  const { version, featureLevel } = (parseJson(output) ?? {}) as Partial<ProgramInfo>
+  if (typeof version === 'string' && Number.isInteger(featureLevel))
+    return { version, featureLevel: Number(featureLevel) }
   throw new JangadaError('JGD_COMMAND_FAILED', 'the file is not a jangada binary')
 }
 

@@ -1,5 +1,6 @@
 /** One line of the audit log, and the query that selects lines. */
 import * as Type from 'typebox'
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { schemaGuard } from '../../core/records/schema-guard.ts'
 
 export const auditEntrySchema = Type.Object({
@@ -71,10 +72,6 @@ const isAuditEntry = schemaGuard(auditEntrySchema)
 
 /** Undefined for a line that a crash has cut off. */
 export function parseEntry(line: string): AuditEntry | undefined {
-  try {
-    const value: unknown = JSON.parse(line)
-    return isAuditEntry(value) ? value : undefined
-  } catch {
-    return undefined
-  }
+  const value = parseJson(line)
+  return isAuditEntry(value) ? value : undefined
 }

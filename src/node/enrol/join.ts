@@ -4,6 +4,7 @@
  * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
  * stores anything. A machine that must wait repeats its request.
  */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { errorCodes, isJangadaError, JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../base/ids.ts'
@@ -239,7 +240,7 @@ async function sendRequest(
     if (error instanceof JangadaError) return error
     throw error
   }
-  const value = parseJson(response.body)
+  const value = parseJson(fromUtf8(response.body))
   if (isEnrolResponse(value)) return value
   if (!isRemoteError(value)) {
     return new JangadaError('JGD_INTERNAL', `unexpected response (HTTP ${response.status})`)
@@ -247,14 +248,6 @@ async function sendRequest(
   const { code, message, hint } = value.error
   const knownCode: ErrorCode = code in errorCodes ? (code as ErrorCode) : 'JGD_INTERNAL'
   return new JangadaError(knownCode, message, hint === undefined ? {} : { hint })
-}
-
-function parseJson(body: Uint8Array): unknown {
-  try {
-    return JSON.parse(fromUtf8(body)) as unknown
-  } catch {
-    return undefined
-  }
 }
 
 /**

@@ -5,6 +5,7 @@
  * binary and records the rollback in this file.
  */
 import * as Type from 'typebox'
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { type Disk, replaceFile } from '../../ports/files/disk.ts'
@@ -42,13 +43,8 @@ const isTrial = schemaGuard(trialSchema)
 /** Undefined before the first replacement, and when the file is damaged. */
 export async function readTrial(disk: Disk): Promise<Trial | undefined> {
   if (!(await disk.exists(trialPath))) return undefined
-  try {
-    const value: unknown = JSON.parse(fromUtf8(await disk.readFile(trialPath)))
-    return isTrial(value) ? value : undefined
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined
-    throw error
-  }
+  const value = parseJson(fromUtf8(await disk.readFile(trialPath)))
+  return isTrial(value) ? value : undefined
 }
 
 export const writeTrial = (disk: Disk, trial: Trial): Promise<void> =>

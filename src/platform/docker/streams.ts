@@ -1,4 +1,5 @@
 /** Reads the two formats of the engine's streams: JSON lines, and output with a header before each piece. */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ExecOutput } from '../../ports/engine/containers.ts'
 
@@ -31,12 +32,8 @@ export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenera
 }
 
 function parse(line: string): unknown {
-  try {
-    const value: unknown = JSON.parse(line)
-    return typeof value === 'object' && value !== null ? value : undefined
-  } catch {
-    return undefined
-  }
+  const value = parseJson(line)
+  return typeof value === 'object' && value !== null ? value : undefined
 }
 
 /** Yields each piece of output together with its stream, `stdout` or `stderr`. */

@@ -1,5 +1,6 @@
 /** Uses `journalctl` to read the output of host units: units that the machine's systemd runs, outside a container. */
 import { type ChildProcess, spawn } from 'node:child_process'
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
 import type { LogOptions } from '../../ports/engine/containers.ts'
@@ -77,12 +78,8 @@ export function watchJournal(unit: string, listener: () => void, signal: AbortSi
 
 /** Source: systemd's "Journal JSON Format". A message that is not printable UTF-8 is an array of bytes. */
 export function linesOfEntry(json: string): OutputLine[] {
-  let entry: Readonly<Record<string, unknown>>
-  try {
-    entry = JSON.parse(json) as typeof entry
-  } catch {
-    return []
-  }
+  const entry = parseJson(json) as Readonly<Record<string, unknown>> | undefined
+  if (entry === undefined) return []
   const { MESSAGE: message, __REALTIME_TIMESTAMP: time, __CURSOR: cursor } = entry
   const text = Array.isArray(message) ? Buffer.from(message as number[]).toString() : message
   if (typeof text !== 'string') return []

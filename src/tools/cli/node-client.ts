@@ -2,6 +2,7 @@
  * The API client that the commands use. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
+import { parseJson } from '../../base/encoding/parse-json.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/response-schemas.ts'
 import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/network/http-client.ts'
@@ -143,14 +144,6 @@ async function readAll({ chunks }: ClientResponse): Promise<string> {
     parts.push(decoder.decode(chunk, { stream: true }))
   }
   return parts.join('')
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown
-  } catch {
-    return undefined
-  }
 }
 
 /**

@@ -3,6 +3,7 @@
  * container. This file translates the values and defaults in which the two differ. `npm run test:long -- beside-quadlet`
  * compares the containers of both.
  */
+import { parseJson } from '../../../base/encoding/parse-json.ts'
 import { parseDuration, splitOnce } from '../docker-values.ts'
 import type { Draft, RunContext } from './draft.ts'
 import { isUserDefinedNetwork } from './setters.ts'
@@ -97,12 +98,8 @@ export function translatePodmanValue(
 const mountWithoutPodman = without(/(?<=,|^)(?:U|z|Z|chown|idmap|relabel|rw|subpath|dest)\b/)
 
 function jsonList(text: string): readonly string[] | undefined {
-  try {
-    const list: unknown = JSON.parse(text)
-    return Array.isArray(list) && list.every((item) => typeof item === 'string') ? list : undefined
-  } catch {
-    return undefined
-  }
+  const list = parseJson(text)
+  return Array.isArray(list) && list.every((item) => typeof item === 'string') ? list : undefined
 }
 
 /** A text or a JSON list. Without a keyword, only a list of several words runs without a shell. */

@@ -1,4 +1,5 @@
 /** One function for each `docker run` flag whose value has its own syntax. */
+import { parseJson } from '../../../base/encoding/parse-json.ts'
 import type { DeviceRequest, Mount } from '../../../base/units/container-spec.ts'
 import type { Draft, Mutable, Network, FlagError, RunContext } from './draft.ts'
 import {
@@ -255,11 +256,9 @@ export function setSecurityOption(
     const file = context.read(setting)
     if (file.kind === 'later') return undefined
     if (file.kind === 'absent') return `${setting}: the file does not exist on this machine`
-    try {
-      option = `seccomp=${JSON.stringify(JSON.parse(file.text))}`
-    } catch {
-      return `${setting}: the seccomp profile is not JSON`
-    }
+    const profile = parseJson(file.text)
+    if (profile === undefined) return `${setting}: the seccomp profile is not JSON`
+    option = `seccomp=${JSON.stringify(profile)}`
   }
   draft.hostConfig.SecurityOpt = [...(draft.hostConfig.SecurityOpt ?? []), option]
   return undefined
@@ -324,12 +323,9 @@ export const containerInMode = (mode = ''): string | undefined =>
 export function setHealthCommand(draft: Draft, value: string): void {
   draft.health.Test = ['CMD-SHELL', value]
   if (!/^\[\s*"CMD(?:-SHELL)?"/.test(value)) return
-  try {
-    const words = JSON.parse(value) as unknown[]
-    if (words.every((word) => typeof word === 'string')) draft.health.Test = words
-  } catch {
-    // Not JSON, so keep it as a shell command, such as `[ "CMD" = "$A" ]`.
-  }
+  // A shell command can begin in the same way: `[ "CMD" = "$A" ]`.
+  const words = parseJson(value) as unknown[] | undefined
+  if (words?.every((word) => typeof word === 'string')) draft.health.Test = words
 }
 
 interface MountDraft extends Omit<Mutable<Mount>, 'Type' | 'Target'> {

@@ -2,6 +2,7 @@
  * Stores and reads the table of a job, which has one row of parameters for each run. The rows are grouped into
  * *blocks*. Each block is a blob: a file that the members store by its hash.
  */
+import { parseJson } from '../../../base/encoding/parse-json.ts'
 import { concat, fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobLimits, type JobRow } from '../../../base/units/jobs.ts'
@@ -162,13 +163,5 @@ export class TableReader {
       throw invalidTableError(`the blob ${digest} is not a block of ${count} rows`)
     }
     throw invalidTableError(`the table has no row ${row}`)
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
   }
 }
