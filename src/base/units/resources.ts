@@ -2,6 +2,7 @@
  * The needs of units and the capacity of machines. Unit files state the needs, and the scheduler compares
  * them with the capacity.
  */
+import { memoize } from '../collections/memoize.ts'
 
 /** How much of a machine may be reserved. */
 export interface Capacity {
@@ -42,16 +43,10 @@ export const noNeeds: Needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
 export const reservesNothing = ({ memoryBytes, nanoCpus, ports }: Needs): boolean =>
   memoryBytes === 0 && nanoCpus === 0 && ports.length === 0
 
-const cachedNeeds = new WeakMap<Needs, Needs>()
-
 /** The needs of a unit that has ended: only its volumes. Returns the same object for the same needs. */
-export function needsOfEndedUnit(needs: Needs): Needs {
-  const known = cachedNeeds.get(needs)
-  if (known !== undefined) return known
-  const remaining = needs.volumes === undefined ? noNeeds : { ...noNeeds, volumes: needs.volumes }
-  cachedNeeds.set(needs, remaining)
-  return remaining
-}
+export const needsOfEndedUnit = memoize(({ volumes }: Needs): Needs =>
+  volumes === undefined ? noNeeds : { ...noNeeds, volumes },
+)
 
 /**
  * The entry of `Needs.volumes` that stands for all writable host paths of a unit. Each unit has its own entry, because

@@ -5,6 +5,7 @@
  * Requests without a verified caller cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
@@ -157,10 +158,7 @@ export class AuditLog {
     if (this.#isClosed) return
     const nowMs = this.#options.clock.wallMs()
     if (Math.abs(nowMs - (this.#uses.get(id) ?? -Infinity)) < usePrecisionMs) return
-    this.#uses.delete(id)
-    this.#uses.set(id, nowMs)
-    const [oldest] = this.#uses.keys()
-    if (this.#uses.size > usesMax && oldest !== undefined) this.#uses.delete(oldest)
+    setNewest(this.#uses, id, nowMs, usesMax)
     this.#saveTimer ??= this.#options.clock.after(saveUsesAfterMs, () => void this.#saveUses())
   }
 

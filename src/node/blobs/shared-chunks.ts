@@ -3,6 +3,7 @@
  * Machines that are switched on together download the same files at the same time. Reading a chunk from the disk costs
  * several times as much CPU time as sending it, so concurrent readers share the chunks that they read.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { DiskFile } from '../../ports/files/disk.ts'
 
 type Reader = Pick<DiskFile, 'read' | 'close'>
@@ -37,10 +38,7 @@ export class SharedChunks {
 
   async #read(key: string, read: () => Promise<Uint8Array>): Promise<Uint8Array> {
     const chunk = this.#chunks.get(key) ?? read()
-    this.#chunks.delete(key)
-    this.#chunks.set(key, chunk)
-    if (this.#chunks.size > sharedChunksMax)
-      this.#chunks.delete(this.#chunks.keys().next().value ?? '')
+    setNewest(this.#chunks, key, chunk, sharedChunksMax)
     try {
       return await chunk
     } catch (error) {

@@ -1,4 +1,5 @@
 /** Keeps in memory the latest network boot of each machine that this node has seen. */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { type Boot, applyBootStep } from '../../core/netboot/boots/boot.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
@@ -17,10 +18,7 @@ export class BootTimeline {
     const previousBoot = this.#boots.get(mac)
     const boot = applyBootStep(previousBoot, mac, step, atMs)
     if (boot === undefined || boot === previousBoot) return
-    this.#boots.delete(mac)
-    this.#boots.set(mac, boot)
-    const [oldest] = this.#boots.keys()
-    if (this.#boots.size > machinesMax && oldest !== undefined) this.#boots.delete(oldest)
+    setNewest(this.#boots, mac, boot, machinesMax)
   }
 
   get boots(): readonly Boot[] {

@@ -5,6 +5,7 @@
  * A machine whose boot node has failed continues its downloads from another boot node, which might not have seen the
  * boot begin. The nonce in the URL then proves that the machine is booting, until the machine enrols with that nonce.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { assertNever, assertPresent } from '../../base/assert.ts'
 import { parseArchitecture } from '../../base/machines/architecture.ts'
@@ -207,21 +208,13 @@ async function sendScript(
   // A HEAD request only checks whether there is a script, and is not a boot step.
   if (machine !== undefined && step !== undefined && request.method === 'GET') {
     options.onBootStep(mac, step, options.clock.wallMs())
-    if (step.kind === 'own-disk') rememberDiskStart(diskStarts, mac, options.clock.monotonicMs())
+    if (step.kind === 'own-disk') setNewest(diskStarts, mac, options.clock.monotonicMs(), bootsMax)
   }
   return scriptResponse(text)
 }
 
 /** Longer serial numbers are cut off. The SMBIOS standard has no limit. */
 const serialMax = 64
-
-/** `diskStarts` is sorted by time, oldest first, and has at most `bootsMax` entries. */
-function rememberDiskStart(diskStarts: Map<Mac, number>, mac: Mac, nowMs: number): void {
-  diskStarts.delete(mac)
-  diskStarts.set(mac, nowMs)
-  const [oldest] = diskStarts.keys()
-  if (diskStarts.size > bootsMax && oldest !== undefined) diskStarts.delete(oldest)
-}
 
 /** The script, and the step for the machine's boot timeline. */
 function render(

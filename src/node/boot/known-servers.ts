@@ -4,6 +4,7 @@
  * DHCP server is still down. Also, a restart must not resolve the alert about a foreign server.
  */
 import * as Type from 'typebox'
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
@@ -67,9 +68,7 @@ export async function openKnownServers(disk: Disk, log: Log): Promise<KnownServe
     get: (link) => links.get(formatSubnet(link)) ?? {},
     update: (link, change) => {
       const subnet = formatSubnet(link)
-      links.set(subnet, { ...links.get(subnet), ...change })
-      const [oldest] = links.keys()
-      if (links.size > subnetsMax && oldest !== undefined) links.delete(oldest)
+      setNewest(links, subnet, { ...links.get(subnet), ...change }, subnetsMax)
       store.request()
     },
   }

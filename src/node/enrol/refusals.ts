@@ -2,6 +2,7 @@
  * Refusals: an error for the client and an event for operators. Unauthenticated clients cause these events,
  * so their rate is limited: a client cannot fill the store with events, whatever it sends.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { JangadaError, type ErrorCode } from '../../base/errors.ts'
 import { refusalKind } from '../../core/records/keyspace.ts'
 import type { EventRecord } from '../../core/records/schemas/event.ts'
@@ -103,9 +104,6 @@ export class RefusalLog {
   }
 
   #rememberReported(key: string, atMs: number): void {
-    this.#reported.delete(key)
-    this.#reported.set(key, { atMs, repeated: 0 })
-    const [oldest] = this.#reported.keys()
-    if (this.#reported.size > reportedMax && oldest !== undefined) this.#reported.delete(oldest)
+    setNewest(this.#reported, key, { atMs, repeated: 0 }, reportedMax)
   }
 }

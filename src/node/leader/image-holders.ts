@@ -2,6 +2,7 @@
  * The leader's list of the machines that have each container image. It is derived from the unit states, which agents
  * repeat at least every five minutes. It is never stored, because a new leader gets the same reports.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'
 import { digestName } from '../../base/units/image-digests.ts'
@@ -51,9 +52,7 @@ export class ImageHolders {
         // Keep the image of the newer container. An old container may still run after a pull has moved the tag to a new
         // image.
         const newest = known !== undefined && known.sinceMs > sinceMs ? known : held
-        images.delete(name)
-        images.set(name, { ...newest, reportedMs: nowMs })
-        if (images.size > imagesPerMachineMax) images.delete(images.keys().next().value ?? '')
+        setNewest(images, name, { ...newest, reportedMs: nowMs }, imagesPerMachineMax)
       }
     }
   }

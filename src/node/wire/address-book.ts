@@ -4,6 +4,7 @@
  * update it. So this class also remembers, in memory only, the address at which each machine was last
  * seen. A peer proves its identity with its key, whatever address it comes from.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { StreamAddress } from '../../ports/network/streams.ts'
 
 /**
@@ -37,11 +38,7 @@ export class AddressBook {
   /** Call this when the machine has proved its identity on a connection from or to `host`. */
   setLastSeenAddress(machine: string, host: string): void {
     if (this.#lastSeenAddresses.get(machine) === host) return
-    this.#lastSeenAddresses.delete(machine)
-    this.#lastSeenAddresses.set(machine, host)
-    if (this.#lastSeenAddresses.size <= machinesMax) return
-    const [oldest] = this.#lastSeenAddresses.keys()
-    if (oldest !== undefined) this.#lastSeenAddresses.delete(oldest)
+    setNewest(this.#lastSeenAddresses, machine, host, machinesMax)
   }
 
   /** Call this when a connection that this node opened has reached the machine. */

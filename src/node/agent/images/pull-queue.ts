@@ -3,6 +3,7 @@
  * has stalled, its pulls run one at a time, with exponential backoff, until one succeeds. A stalled registry therefore
  * occupies at most one download slot, however many units need its images.
  */
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { registryOfImage } from '../../../base/units/registry-name.ts'
 import { type Clock, type Timer } from '../../../ports/clock.ts'
 
@@ -137,9 +138,6 @@ export class PullQueue {
     const stallCount = (previousStall?.stallCount ?? 0) + 1
     const pauseMs = Math.min(pauseMsMax, firstPauseMs * 2 ** (stallCount - 1))
     const retryAtMs = this.#clock.monotonicMs() + pauseMs
-    this.#stalled.delete(registry)
-    this.#stalled.set(registry, { stallCount, retryAtMs, isTesting: false })
-    const [oldest] = this.#stalled.keys()
-    if (this.#stalled.size > registriesMax && oldest !== undefined) this.#stalled.delete(oldest)
+    setNewest(this.#stalled, registry, { stallCount, retryAtMs, isTesting: false }, registriesMax)
   }
 }

@@ -3,6 +3,7 @@
  * a placement. A page gets the last response at once, and a new one is fetched in the background. So a slow machine
  * never delays a page. The routes check the viewer's permissions, as they do for any other client.
  */
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import { assert } from '../../../base/assert.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -104,11 +105,7 @@ export class ApiCache {
       ...{ response: {}, isRunning: false, dependsOn: undefined },
       ...{ staleAtMs: -Infinity, noRefreshBeforeMs: -Infinity },
     }
-    this.#entries.delete(key)
-    this.#entries.set(key, entry)
-    if (this.#entries.size > responsesMax) {
-      for (const oldest of this.#entries.keys().take(1)) this.#entries.delete(oldest)
-    }
+    setNewest(this.#entries, key, entry, responsesMax)
     return entry
   }
 

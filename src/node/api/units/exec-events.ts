@@ -2,6 +2,7 @@
  * Writes an event when a user runs a command in a container. The event names the user, never the command: a
  * command may hold passwords, and any token may read events.
  */
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { describeError } from '../../../base/errors.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -73,11 +74,7 @@ export class ExecEvents {
   #isNew(message: string, nowMs: number): boolean {
     const lastWrittenMs = this.#writtenAtMs.get(message)
     if (lastWrittenMs !== undefined && nowMs - lastWrittenMs < repeatedEventIntervalMs) return false
-    this.#writtenAtMs.delete(message)
-    this.#writtenAtMs.set(message, nowMs)
-    const [oldest] = this.#writtenAtMs.keys()
-    if (this.#writtenAtMs.size > rememberedMax && oldest !== undefined)
-      this.#writtenAtMs.delete(oldest)
+    setNewest(this.#writtenAtMs, message, nowMs, rememberedMax)
     return true
   }
 }

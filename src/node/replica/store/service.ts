@@ -1,4 +1,5 @@
 /** The store calls that a member serves for other machines. */
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { memoize } from '../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { isMachineId } from '../../../base/ids.ts'
@@ -203,11 +204,9 @@ class WorkerWrites {
     const name = `${machine} ${areEvents ? 'events' : 'records'}`
     const known = this.#budgets.get(name)
     if (known !== undefined) return known
-    const [oldest] = this.#budgets.keys()
-    if (this.#budgets.size >= budgetsMax && oldest !== undefined) this.#budgets.delete(oldest)
     const { perSecond, burst } = areEvents ? eventWrites : recordWrites
     const budget = new TokenBucket(perSecond, burst, this.#clock.monotonicMs())
-    this.#budgets.set(name, budget)
+    setNewest(this.#budgets, name, budget, budgetsMax)
     return budget
   }
 }
