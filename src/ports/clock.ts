@@ -43,6 +43,17 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
   })
 }
 
+/** Settles like `work`, or resolves with undefined after `msMax`. `work` then goes on. */
+export function waitAtMost<T>(
+  clock: Clock,
+  msMax: number,
+  work: Promise<T>,
+): Promise<T | undefined> {
+  const { promise: timeout, resolve } = Promise.withResolvers<undefined>()
+  const timer = clock.after(msMax, () => resolve(undefined))
+  return Promise.race([work, timeout]).finally(() => timer.cancel())
+}
+
 /**
  * The time until the next multiple of `periodMs`: from 1 to `periodMs` + 1. Loops that pause for this time wake the process
  * together, and in an idle node the wake-up costs more than the work. Their periods should be multiples of 250 ms.

@@ -4,6 +4,7 @@
  *
  * An image's record is written after all its files. So every image that can be found is complete.
  */
+import { serialQueue } from '../../base/concurrency/serial-queue.ts'
 import { assert } from '../../base/assert.ts'
 import { fromUtf8, concat, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -61,8 +62,8 @@ export class Assets {
   readonly #sharedChunks = new SharedChunks()
   /** Invariant: true exactly while `importImage` runs. Two imports could exceed `imagesMax`, or fill the disk. */
   #isImporting = false
-  /** Resolves when the most recently queued change of the image records has ended. Never rejects. */
-  #lastChange: Promise<void> = Promise.resolve()
+  /** Serializes the changes of the image records. */
+  readonly #changeRecords = serialQueue()
 
   private constructor(environment: AssetsEnvironment) {
     this.#environment = environment
@@ -158,13 +159,6 @@ export class Assets {
 
   #writeRecord(image: StoredImage): Promise<void> {
     return replaceFile(this.#environment.disk, recordPath(image.manifest.name), encodeRecord(image))
-  }
-
-  /** Serializes the changes of the image records. */
-  #changeRecords(change: () => Promise<void>): Promise<void> {
-    const result = this.#lastChange.then(change)
-    this.#lastChange = result.catch(() => undefined)
-    return result
   }
 
   /** The size of a stored file, or undefined when this node does not have it. */

@@ -6,6 +6,7 @@
  * - Before a reboot for an upgrade: the new image. This choice holds only while a boot node would give the machine the
  *   same image.
  */
+import { serialQueue } from '../../base/concurrency/serial-queue.ts'
 import { assertPresent } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import {
@@ -47,8 +48,8 @@ export class SlotUpdates {
   #stored: ImageIdentity | undefined
   /** The image that `prepare` has stored for an upgrade. */
   #prepared: ImageIdentity | undefined
-  /** Resolves when the most recently queued change of the slots has ended. Never rejects. */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  /** Runs `change` after all earlier changes of the slots have ended. */
+  readonly #change = serialQueue()
 
   constructor(options: SlotUpdatesOptions) {
     this.#options = options
@@ -138,13 +139,6 @@ export class SlotUpdates {
   #markBootSuccessful(): Promise<void> {
     const { slots, machineArguments } = this.#options
     return slots.markBootSuccessful(machineArguments())
-  }
-
-  /** Runs `change` after all earlier changes of the slots have ended. */
-  #change<T>(change: () => Promise<T>): Promise<T> {
-    const result = this.#lastChange.then(change)
-    this.#lastChange = result.catch(() => undefined)
-    return result
   }
 }
 

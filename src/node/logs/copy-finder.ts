@@ -4,7 +4,7 @@
  */
 import { isJangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, waitAtMost } from '../../ports/clock.ts'
 import type { CopyEntry, LogAccess } from './messages.ts'
 
 /** After one member has listed a copy, the other members get this long to list a newer one. */
@@ -58,9 +58,7 @@ export class CopyFinder {
   ): Promise<readonly CopiedRun[]> {
     const { copies, first } = this.#foundFor(machine, unit)
     await Promise.race([this.done, first.promise])
-    const waiting = new AbortController()
-    await Promise.race([this.done, sleep(this.#clock, otherHoldersMs, waiting.signal)])
-    waiting.abort()
+    await waitAtMost(this.#clock, otherHoldersMs, this.done)
     const runs = new Map<string, CopiedRun>()
     for (const { holder, run } of copies.filter(isWanted).toSorted((a, b) => b.lastUs - a.lastUs)) {
       if (runs.has(run)) continue

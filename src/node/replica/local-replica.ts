@@ -7,6 +7,7 @@
  * member id, because a member that has lost a part of its log could break a promise, such as a vote.
  */
 import * as Type from 'typebox'
+import { serialQueue } from '../../base/concurrency/serial-queue.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type ClusterId, index, type MemberId, memberId, term } from '../../base/ids.ts'
@@ -90,8 +91,8 @@ export class LocalReplica {
    * is intact. Otherwise the leader would create a new member here.
    */
   readonly #claim: StoppedMemberClaim
-  /** Settles when no change of the replica is in progress. */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  /** Runs one change of the replica at a time, because a change may set the log aside while another one is using it. */
+  readonly #runExclusive = serialQueue()
   /** All members with a lower id have been removed (`leader/voters/second-cluster.ts`). */
   #oldestMember = 0
   readonly #closing = new AbortController()
@@ -238,13 +239,6 @@ export class LocalReplica {
     this.#current = undefined
     current?.transport.close()
     await current?.store.member.stop()
-  }
-
-  /** Runs one change of the replica at a time, because a change may set the log aside while another one is using it. */
-  #runExclusive<T>(change: () => Promise<T>): Promise<T> {
-    const changed = this.#lastChange.then(change)
-    this.#lastChange = changed.catch(() => undefined)
-    return changed
   }
 
   /**

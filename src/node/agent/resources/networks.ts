@@ -3,6 +3,7 @@
  * this machine refers to them. The removal is needed because an engine has addresses for only about thirty networks.
  * Networks that the agent has not created are used as they are, and never removed.
  */
+import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
 import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
 import { networkLabels } from '../../../core/reconcile/labels.ts'
@@ -44,7 +45,7 @@ export class UnitNetworks {
    * The latest change. Changes run one after the other, because the units of a group create the same networks. Never
    * rejects.
    */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  readonly #change = serialQueue()
 
   constructor(options: UnitNetworksOptions) {
     this.#options = options
@@ -115,11 +116,5 @@ export class UnitNetworks {
 
   #isOwn({ labels }: NetworkFacts): boolean {
     return labels[clusterLabel] === this.#options.clusterId
-  }
-
-  #change<T>(change: () => Promise<T>): Promise<T> {
-    const done = this.#lastChange.then(change)
-    this.#lastChange = done.catch(() => undefined)
-    return done
   }
 }

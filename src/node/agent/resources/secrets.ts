@@ -3,6 +3,7 @@
  * writes them to files in memory, which the container mounts. While no voter answers, the agent uses the values of
  * the last start, so that a partitioned machine can restart its containers.
  */
+import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
@@ -45,7 +46,7 @@ export class UnitSecrets {
   /** The units that still need their secret files: those that are placed here or have a container. */
   #needed: Pick<ReadonlySet<string>, 'has'> | undefined
   /** The latest change to the files. Each change waits for the previous one. Never rejects. */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  readonly #change = serialQueue()
 
   constructor(options: UnitSecretsOptions) {
     this.#options = options
@@ -196,12 +197,6 @@ export class UnitSecrets {
         cause: describeError(error),
       })
     }
-  }
-
-  #change<T>(change: () => Promise<T>): Promise<T> {
-    const done = this.#lastChange.then(change)
-    this.#lastChange = done.catch(() => undefined)
-    return done
   }
 }
 

@@ -5,7 +5,7 @@ import { checkCluster } from '../../../core/conditions/checks/cluster.ts'
 import type { Inspection } from '../../../core/conditions/checks/inspection.ts'
 import { receivers } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { waitAtMost } from '../../../ports/clock.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -78,8 +78,6 @@ async function inspectAll(
   const asking = askMachines(context, machines, async (id) => {
     if (!end.signal.aborted) inspections.set(id, await context.inspectMachine(id))
   })
-  await Promise.race([asking, sleep(context.clock, inspectionsMsMax, end.signal)]).finally(() =>
-    end.abort(),
-  )
+  await waitAtMost(context.clock, inspectionsMsMax, asking).finally(() => end.abort())
   return new Map(inspections)
 }

@@ -1,4 +1,5 @@
 /** Limits the share of the main thread that browsers get. That thread also runs Raft. */
+import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -12,7 +13,7 @@ const waitingMax = 256
 export class WorkQueue {
   readonly #clock: Clock
   readonly #slices: TimeSlices
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #enqueue = serialQueue()
   #waiting = 0
   /**
    * If no more work runs, the queue's average use of the thread falls back to `share` at this monotonic time.
@@ -32,9 +33,7 @@ export class WorkQueue {
       })
     }
     this.#waiting += 1
-    const result = this.#last.then(() => this.#runInTurn(work)).finally(() => (this.#waiting -= 1))
-    this.#last = result.catch(() => undefined)
-    return result
+    return this.#enqueue(() => this.#runInTurn(work).finally(() => (this.#waiting -= 1)))
   }
 
   async #runInTurn<T>(work: () => T): Promise<T> {

@@ -11,7 +11,7 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type Revision, revision } from '../../../base/ids.ts'
 import { faultOfRange } from '../../../core/store/check.ts'
 import type { EventBatch } from '../../../core/store/types.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type Clock, waitAtMost } from '../../../ports/clock.ts'
 import { authorize } from '../auth.ts'
 import type { ApiContext } from '../context.ts'
 import { kvChangeSchema, type KvEncoding, kvProgressSchema } from './response-schemas.ts'
@@ -182,15 +182,8 @@ async function* streamOf(
 }
 
 /** Undefined when nothing arrived in `keepAliveMs`; `next` is then still pending and must be used again. */
-export async function nextOrKeepAlive<T>(clock: Clock, next: Promise<T>): Promise<T | undefined> {
-  const stopPause = new AbortController()
-  const pause = sleep(clock, keepAliveMs, stopPause.signal).then(() => undefined)
-  try {
-    return await Promise.race([next, pause])
-  } finally {
-    stopPause.abort()
-  }
-}
+export const nextOrKeepAlive = <T>(clock: Clock, next: Promise<T>): Promise<T | undefined> =>
+  waitAtMost(clock, keepAliveMs, next)
 
 function batchBytes(
   batch: EventBatch,

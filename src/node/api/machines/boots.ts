@@ -16,7 +16,7 @@ import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { admissionsByMac, isApproved, awaitsOperator } from '../../../core/trust/admission.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { waitAtMost } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -154,14 +154,8 @@ export class BootsSource {
   /** Undefined when the machine does not answer in time. */
   async #ask(machine: MachineId): Promise<readonly Boot[] | undefined> {
     const { clock, readBoots } = this.#context
-    const answered = new AbortController()
-    const timeout = sleep(clock, responseTimeoutMs, answered.signal).then(() => undefined)
-    try {
-      const response = await Promise.race([readBoots(machine), timeout])
-      return response && withLocalTimes(response, clock.wallMs())
-    } finally {
-      answered.abort()
-    }
+    const response = await waitAtMost(clock, responseTimeoutMs, readBoots(machine))
+    return response && withLocalTimes(response, clock.wallMs())
   }
 }
 

@@ -5,6 +5,7 @@
  * Invariant: at most one snapshot is written at a time, and at most one is being received.
  */
 import { crc32 } from 'node:zlib'
+import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
 import { assert } from '../../../base/assert.ts'
 import {
   describeError,
@@ -116,8 +117,12 @@ export class Snapshots {
    * must not be deleted.
    */
   #pendingRestores = 0
-  /** Settles when no write of an incoming snapshot is in progress. */
-  #lastStep: Promise<unknown> = Promise.resolve()
+  /**
+   * Runs one step at a time. After a timeout, a sender may restart the transfer while its last piece is still being
+   * written here. The restart can close the file. A close during a write would look like a failed disk, and this
+   * member would lose its log.
+   */
+  readonly #runExclusive = serialQueue()
   #receiving: IncomingSnapshot | undefined
 
   constructor(dependencies: SnapshotDependencies, options: SnapshotsOptions) {
@@ -233,17 +238,6 @@ export class Snapshots {
         throw error
       }
     })
-  }
-
-  /**
-   * Runs one step at a time. After a timeout, a sender may restart the transfer while its last piece is still being
-   * written here. The restart can close the file. A close during a write would look like a failed disk, and this
-   * member would lose its log.
-   */
-  #runExclusive<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#lastStep.then(work)
-    this.#lastStep = done.catch(() => undefined)
-    return done
   }
 
   /** Deletes a partial snapshot once the store has caught up to it through the log. The sender will not finish it. */

@@ -4,7 +4,7 @@
  * read confirms that the copy is current.
  */
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type Clock, waitAtMost } from '../../../ports/clock.ts'
 import type { StoreAccess } from '../store-access.ts'
 
 /** Without a quorum, a caller waits no longer than this. The copy is then used as it is. */
@@ -38,15 +38,13 @@ export class RecentCopy {
 
   async #read(): Promise<void> {
     const beganMs = this.#clock.monotonicMs()
-    const stopWaiting = new AbortController()
     const read = this.#store
       .range({ key: clusterSettings.key('cluster'), keysOnly: true }, 'linearizable')
       .then(
         () => (this.#currentAtMs = Math.max(this.#currentAtMs, beganMs)),
         () => undefined,
       )
-    await Promise.race([read, sleep(this.#clock, waitMs, stopWaiting.signal)])
-    stopWaiting.abort()
+    await waitAtMost(this.#clock, waitMs, read)
     if (this.#currentAtMs < beganMs) this.#failedAtMs = this.#clock.monotonicMs()
   }
 }

@@ -1,4 +1,5 @@
 /** `GET …?wait=true`: finds the v2 events in the store's history. A revision has at most one v2 event. */
+import { serialQueue } from '../../../../base/concurrency/serial-queue.ts'
 import { fromUtf8 } from '../../../../base/encoding/bytes.ts'
 import { isJangadaError } from '../../../../base/errors.ts'
 import { type Revision, revision } from '../../../../base/ids.ts'
@@ -65,7 +66,7 @@ export class Waits {
    */
   readonly #slices: TimeSlices
   /** Resolves when the work that was last queued with `#inTurn` has ended. Never rejects. */
-  #lastTurn: Promise<unknown> = Promise.resolve()
+  readonly #enqueue = serialQueue()
 
   constructor(context: StoreContext) {
     this.#context = context
@@ -95,12 +96,10 @@ export class Waits {
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const turn = this.#lastTurn.then(async () => {
+    return this.#enqueue(async () => {
       if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
       return work()
     })
-    this.#lastTurn = turn.catch(() => undefined)
-    return turn
   }
 }
 
