@@ -43,31 +43,35 @@ export async function commitTogether<T>(
 
 /**
  * Returns a function that commits one decision. Those that arrive during a commit go into the next one together. A
- * decision that rejects does not affect the others.
+ * decision that rejects does not affect the others. Unlike `commitTogether`, it never splits a transaction after lost
+ * races: the decisions write the same record, so more transactions would lose more often.
  */
 export function groupCommits<T, C extends RecordContext>(
   context: C,
 ): (decide: Decide<T, C>) => Promise<T> {
-  type Outcome = () => T | Promise<T>
-  let last: Promise<Outcome[]> = Promise.resolve([])
-  const waiting: Decide<Outcome, C>[] = []
-  const commitWaiting = async (): Promise<Outcome[]> => {
-    const [all, outcomes] = [waiting.splice(0), [] as Outcome[]]
-    const decideRest = () => decideTogether(context, all.slice(outcomes.length))
-    while (outcomes.length < all.length)
-      outcomes.push(...(await decideAndCommit(context.store, decideRest)))
-    return outcomes
+  /** Invariant: `commitWaiting` runs while this is not empty. The value of a decision settles its caller's promise. */
+  const waiting: { decide: Decide<() => void, C>; reject: (error: unknown) => void }[] = []
+  const commitWaiting = async (): Promise<void> => {
+    while (waiting.length > 0) {
+      const all = waiting.map(({ decide }) => decide)
+      try {
+        const settlers = await decideAndCommit(context.store, () => decideTogether(context, all))
+        waiting.splice(0, settlers.length)
+        for (const settle of settlers) settle()
+      } catch (error) {
+        for (const { reject } of waiting.splice(0, all.length)) reject(error)
+      }
+    }
   }
-  return async (decide) => {
-    const count = waiting.push((reading) =>
-      decide(reading).then(
-        (decision) => ({ ...decision, value: () => decision.value }),
-        (error: Error) => ({ compare: [], then: [], value: () => Promise.reject(error) }),
-      ),
-    )
-    if (count === 1) last = last.then(commitWaiting, commitWaiting)
-    return (await last)[count - 1]!()
-  }
+  return (decideValue) =>
+    new Promise((resolve, reject) => {
+      const decide = (reading: C) =>
+        decideValue(reading).then(
+          (decision) => ({ ...decision, value: () => resolve(decision.value) }),
+          (error: unknown) => ({ compare: [], then: [], value: () => reject(error) }),
+        )
+      if (waiting.push({ decide, reject }) === 1) void commitWaiting()
+    })
 }
 
 /** Rejects if one of the decisions does. Writes nothing. */
