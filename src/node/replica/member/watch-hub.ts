@@ -21,7 +21,16 @@ const eventOverheadBytes = 128
 /** `mayBeWatched` does not search `#others` if the set is larger than this. Building the event is then cheaper. */
 const searchedWatchersMax = 32
 
+/** Reduces the number of batches that a watcher gets. */
+interface Pacing {
+  /** A revision without such an event does not wake the watcher. */
+  readonly isNews: (event: StoreEvent) => boolean
+  /** Changes wait until this resolves, and are then merged into one batch. */
+  readonly untilTurn: () => Promise<void>
+}
+
 interface Watcher {
+  readonly pacing: Pacing | undefined
   readonly request: WatchRequest
   queue: EventBatch[]
   /** Invariant: at most `maxBytesQueued`, or `queue` has one batch. */
@@ -101,6 +110,7 @@ export class WatchHub {
     for (const group of this.#groupsOf(batch)) {
       for (const watcher of group) {
         const part = parts.within(watcher.request)
+        if (watcher.pacing && !part?.batch.events.some(watcher.pacing.isNews)) continue
         if (part !== undefined) matches.push({ watcher, part })
       }
     }
@@ -160,15 +170,16 @@ export class WatchHub {
   /**
    * See `StoreAccess.watch`. A batch without events says that everything up to its revision was
    * delivered. The watcher gets such a batch as soon as it has caught up, unless it began at the
-   * newest revision. With `untilTurn`, changes wait until it resolves, and are then merged into one batch.
+   * newest revision.
    */
   async *watch(
     request: WatchRequest,
     signal: AbortSignal,
-    untilTurn?: () => Promise<void>,
+    pacing?: Pacing,
   ): AsyncGenerator<EventBatch> {
     const watcher: Watcher = {
       request,
+      pacing,
       queue: [],
       bytesQueued: 0,
       next: request.fromRevision,
@@ -183,9 +194,9 @@ export class WatchHub {
     signal.addEventListener('abort', stop, { once: true })
     try {
       while (!signal.aborted) {
-        if (untilTurn && watcher.queue.length > 0) await untilTurn()
+        if (pacing && watcher.queue.length > 0) await pacing.untilTurn()
         const batches = this.#nextBatches(watcher)
-        for (const batch of untilTurn ? merged(batches) : batches) {
+        for (const batch of pacing ? merged(batches) : batches) {
           if (signal.aborted) return
           yield batch
         }

@@ -7,7 +7,7 @@ import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { summaryKinds } from '../../../core/records/summaries.ts'
-import type { EventBatch, KeyValue } from '../../../core/store/types.ts'
+import type { EventBatch, KeyValue, StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Member } from '../member/member.ts'
 import type { WatchRequest } from '../store-access.ts'
@@ -48,14 +48,15 @@ export class ServedSummaries {
     request: WatchRequest,
     signal: AbortSignal,
   ): AsyncGenerator<EventBatch> {
-    for await (const batch of this.#member.watch(request, signal, () => this.#turnOf(machine)))
-      yield {
-        ...batch,
-        events: batch.events.flatMap((each) =>
-          each.kind === 'put' ? this.#newsIn(each.item) : [each],
-        ),
-      }
+    const pacing = { isNews: this.#isNews, untilTurn: () => this.#turnOf(machine) }
+    for await (const batch of this.#member.watch(request, signal, pacing))
+      yield { ...batch, events: batch.events.flatMap(this.#newsOf) }
   }
+
+  readonly #isNews = (event: StoreEvent): boolean => this.#newsOf(event).length > 0
+
+  readonly #newsOf = (event: StoreEvent): EventBatch['events'] =>
+    event.kind === 'put' ? this.#newsIn(event.item) : [event]
 
   /** Empty if the write has not changed the summary. The watches share their items, so this runs once for all. */
   readonly #newsIn = memoize((written: KeyValue): EventBatch['events'] => {

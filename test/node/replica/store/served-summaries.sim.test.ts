@@ -50,6 +50,16 @@ t.test('a watch gets only the summary, and only when that changes', async (t) =>
   stop.abort()
 })
 
+t.test('a write that changes no summary causes no message', async (t) => {
+  await put({ name: 'same' })
+  const stop = new AbortController()
+  const batches = watch('a', stop.signal)
+  for (let cpus = 1; cpus <= 10; cpus += 1) await put({ name: 'same', cpus })
+  await cluster.runFor(100)
+  t.ok(batches.length <= 1, 'only a progress notification may come')
+  stop.abort()
+})
+
 t.test('many machines get a burst of changes in few messages, and in its order', async (t) => {
   const stops = Array.from({ length: 500 }, () => new AbortController())
   const all = stops.map(({ signal }, at) => watch(`m${at}`, signal))
