@@ -36,8 +36,8 @@ export interface LivenessView {
   readonly nowMs: number
   readonly electedMs: number
   readonly machines: readonly MachineLiveness[]
-  /** The number of ready machines, if `machines` has only those that are late. */
-  readonly readyCount?: number
+  /** The number of ready machines. `machines` needs only those that are late. */
+  readonly readyCount: number
   /** When `areManyLate` last held. */
   readonly manyLateAtMs?: number
   readonly deadlines: Deadlines
@@ -110,10 +110,7 @@ export function decideLost(view: LivenessView): LivenessDecision {
     else checkAt(lostAtMs)
   }
   const settledMs = electedMs + lostMs
-  if (
-    nowMs < settledMs &&
-    due.length > massLossThreshold(view.readyCount ?? view.machines.length)
-  ) {
+  if (nowMs < settledMs && due.length > massLossThreshold(view.readyCount)) {
     checkAt(settledMs)
     return { lost: [], postponed: due, nextCheckMs }
   }

@@ -50,7 +50,7 @@ export function chooseProbes(
   paths: ReadonlyMap<string, Path>,
   used: ReadonlySet<string>,
   nowMs: number,
-  peers = paths.size,
+  peers: number,
 ): readonly string[] {
   const urgencyOf = (machine: string, path: Path): number => {
     if (isSuspect(path)) return Number.MAX_VALUE

@@ -1,7 +1,12 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { deadlines, fencingWaitMs } from '../../../src/core/liveness/deadlines.ts'
-import { areManyLate, decideLost, type MachineLiveness } from '../../../src/core/liveness/decide.ts'
+import {
+  areManyLate,
+  decideLost,
+  type MachineLiveness,
+  type LivenessView,
+} from '../../../src/core/liveness/decide.ts'
 
 const id = (n: number) => machineId(n.toString(16).padStart(32, '0'))
 const silentMachine = (n: number, lastHeartbeatMs: number | undefined): MachineLiveness => ({
@@ -12,6 +17,9 @@ const silentMachine = (n: number, lastHeartbeatMs: number | undefined): MachineL
   pauseMs: 0,
   agentSilenceMs: 0,
 })
+
+const decide = (view: Omit<LivenessView, 'readyCount'> & Partial<LivenessView>) =>
+  decideLost({ readyCount: view.machines.length, ...view })
 
 t.test('deadlines grow with the cluster, and leave time to kill the old container first', (t) => {
   t.same(deadlines(3), {
@@ -45,17 +53,17 @@ t.test('deadlines grow with the cluster, and leave time to kill the old containe
 
 t.test('a machine is lost when it has been silent for lostMs, not before', (t) => {
   const view = { electedMs: 0, deadlines: deadlines(3), machines: [silentMachine(1, 10_000)] }
-  const beforeDeadline = decideLost({ ...view, nowMs: 10_999 })
+  const beforeDeadline = decide({ ...view, nowMs: 10_999 })
   t.same(beforeDeadline, { lost: [], postponed: [], nextCheckMs: 11_000 })
-  t.same(decideLost({ ...view, nowMs: 11_000 }).lost, [id(1)])
+  t.same(decide({ ...view, nowMs: 11_000 }).lost, [id(1)])
   t.end()
 })
 
 t.test('the timeout is four times as long if the machine’s kernel answers a probe', (t) => {
   const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false }]
   const view = { electedMs: 0, deadlines: deadlines(3), machines }
-  t.same(decideLost({ ...view, nowMs: 13_999 }), { lost: [], postponed: [], nextCheckMs: 14_000 })
-  t.same(decideLost({ ...view, nowMs: 14_000 }).lost, [id(1)])
+  t.same(decide({ ...view, nowMs: 13_999 }), { lost: [], postponed: [], nextCheckMs: 14_000 })
+  t.same(decide({ ...view, nowMs: 14_000 }).lost, [id(1)])
   t.end()
 })
 
@@ -63,7 +71,7 @@ t.test('the timeout is four times as long if the machine’s kernel answers a pr
 t.test('the timeout of a machine is three times its longest pause, capped at hungMs', (t) => {
   const lostAfterMs = (pauseMs: number): number => {
     const machines = [{ ...silentMachine(1, 10_000), pauseMs }]
-    const { nextCheckMs = NaN } = decideLost({
+    const { nextCheckMs = NaN } = decide({
       electedMs: 0,
       deadlines: deadlines(3),
       nowMs: 10_500,
@@ -79,7 +87,7 @@ t.test('the timeout is three times the agent’s previous silence, capped at one
   const lostAfterMs = (agentSilenceMs: number): number => {
     const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false, agentSilenceMs }]
     const view = { electedMs: 0, deadlines: deadlines(3), nowMs: 10_500, machines }
-    return (decideLost(view).nextCheckMs ?? NaN) - 10_000
+    return (decide(view).nextCheckMs ?? NaN) - 10_000
   }
   t.same([0, 1000, 5000, 90_000].map(lostAfterMs), [4000, 4000, 15_000, 60_000])
   t.end()
@@ -87,8 +95,8 @@ t.test('the timeout is three times the agent’s previous silence, capped at one
 
 t.test('the silence of a machine that has sent no heartbeat is counted from the election', (t) => {
   const view = { electedMs: 5000, deadlines: deadlines(3), machines: [silentMachine(1, undefined)] }
-  t.same(decideLost({ ...view, nowMs: 5999 }).lost, [])
-  t.same(decideLost({ ...view, nowMs: 6000 }).lost, [id(1)])
+  t.same(decide({ ...view, nowMs: 5999 }).lost, [])
+  t.same(decide({ ...view, nowMs: 6000 }).lost, [id(1)])
   t.end()
 })
 
@@ -101,11 +109,11 @@ t.test(
       machines: [silentMachine(1, 5000)],
     }
     t.same(
-      decideLost({ ...view, nowMs: 3_600_100 }).lost,
+      decide({ ...view, nowMs: 3_600_100 }).lost,
       [],
       'the machine is not lost yet, because another voter might have received a later heartbeat',
     )
-    t.same(decideLost({ ...view, nowMs: 3_601_000 }).lost, [id(1)])
+    t.same(decide({ ...view, nowMs: 3_601_000 }).lost, [id(1)])
     t.end()
   },
 )
@@ -115,13 +123,13 @@ t.test(
   (t) => {
     const many = [1, 2, 3, 4, 5].map((n) => silentMachine(n, 8000))
     const view = { electedMs: 10_000, deadlines: deadlines(5), nowMs: 10_800 }
-    const result = decideLost({ ...view, machines: many })
+    const result = decide({ ...view, machines: many })
     t.same(result.lost, [])
     t.equal(result.postponed.length, 5)
     t.equal(result.nextCheckMs, 11_000)
-    const two = decideLost({ ...view, machines: [...many.slice(0, 2), silentMachine(6, 10_050)] })
+    const two = decide({ ...view, machines: [...many.slice(0, 2), silentMachine(6, 10_050)] })
     t.equal(two.lost.length, 2, 'a power cut of the leader and one more machine is not a mass loss')
-    const nextDecision = decideLost({ ...view, nowMs: 11_000, machines: many })
+    const nextDecision = decide({ ...view, nowMs: 11_000, machines: many })
     t.equal(nextDecision.lost.length, 5, 'the five losses are no longer postponed')
     t.end()
   },
@@ -130,8 +138,8 @@ t.test(
 t.test('a machine is not lost during a planned silence', (t) => {
   const machines = [{ ...silentMachine(1, 0), silentUntilMs: 30_000 }]
   const view = { electedMs: 0, deadlines: deadlines(3), machines }
-  t.same(decideLost({ ...view, nowMs: 29_999 }).lost, [])
-  t.same(decideLost({ ...view, nowMs: 30_000 }).lost, [id(1)])
+  t.same(decide({ ...view, nowMs: 29_999 }).lost, [])
+  t.same(decide({ ...view, nowMs: 30_000 }).lost, [id(1)])
   t.end()
 })
 
@@ -143,8 +151,7 @@ t.test('when many machines are late, only those that answer no probe are lost so
   const machines = [silentMachine(1, 0), ...busy]
   t.same([areManyLate(machines, 200), areManyLate(machines.slice(0, -1), 200)], [true, false])
   const lostAt = (nowMs: number, manyLateAtMs: number): number =>
-    decideLost({ nowMs, manyLateAtMs, electedMs: 0, deadlines: deadlines(200), machines }).lost
-      .length
+    decide({ nowMs, manyLateAtMs, electedMs: 0, deadlines: deadlines(200), machines }).lost.length
   t.same([lostAt(13_999, 10_000), lostAt(14_000, 10_000)], [1, 42], 'the rest gets time to return')
   t.same([lostAt(59_999, 59_999), lostAt(60_000, 60_000)], [1, 42], 'the limit is a minute')
 })

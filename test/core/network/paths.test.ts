@@ -23,7 +23,7 @@ t.test('among thousands of peers, the used ones are probed often, and all in tur
   const counts = new Map<string, number>()
   let [rounds, largestRound] = [0, 0]
   for (let sentMs = roundEveryMs; counts.size < paths.size; sentMs += roundEveryMs) {
-    const chosen = chooseProbes(paths, new Set(['m999']), sentMs)
+    const chosen = chooseProbes(paths, new Set(['m999']), sentMs, paths.size)
     rounds += 1
     largestRound = Math.max(largestRound, chosen.length)
     for (const id of chosen) {

@@ -45,7 +45,7 @@ t.test('an agent splits long states among heartbeats, so that a voter drops none
   for (const unit of units) reports.set({ ...state, ...texts, unit }, 0)
   let received = 0
   for (let heartbeats = 0; heartbeats < 10; heartbeats += 1) {
-    const { reports: due, versions } = reports.reportsToSend(0)
+    const { reports: due, versions } = reports.reportsToSend(0, 1)
     received += checkHeartbeat({ ...plainHeartbeat, reports: due }).reports.length
     reports.markAcknowledged(versions)
   }

@@ -77,7 +77,7 @@ export class Reports {
    */
   reportsToSend(
     nowMs: number,
-    machines = 1,
+    machines: number,
   ): {
     reports: readonly UnitReport[]
     versions: ReadonlyMap<string, number>
