@@ -21,6 +21,8 @@ import type {
   ProgramInfo,
   StoredProgram,
 } from '../../ports/host/program.ts'
+import { ifMissing } from '../../platform/files/missing.ts'
+import { syncDirectory } from '../../platform/files/disk.ts'
 
 /** The timeout for `jangada release-info`. Much longer than the binary takes to start on a busy machine. */
 const infoTimeoutMs = 30_000
@@ -68,21 +70,12 @@ export class InstalledProgram implements ProgramManager {
     const others = [previousOf(file), stagedOf(file)]
     for (const read of [
       () => this.running(),
-      ...others.map((name) => () => this.#readIfExists(name)),
+      ...others.map((name) => () => this.#read(name).catch(ifMissing)),
     ]) {
       const found = await read()
       if (found?.sha256 === sha256) return found
     }
     return undefined
-  }
-
-  async #readIfExists(file: string): Promise<StoredProgram | undefined> {
-    try {
-      return await this.#read(file)
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
   }
 
   async #read(file: string): Promise<StoredProgram> {
@@ -205,13 +198,4 @@ function toStageError(error: unknown, directory: string): unknown {
     })
   }
   return error
-}
-
-async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
 }

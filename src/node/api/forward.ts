@@ -22,6 +22,7 @@ import {
   asByteStream,
 } from './route.ts'
 import { Tunnel, type TunnelContext, type TunnelOptions } from './tunnel.ts'
+import { onlyBytes } from '../blobs/limits.ts'
 
 /** The streaming call that carries a forwarded request and its response. */
 export const forwardMethod = 'api.request'
@@ -189,7 +190,7 @@ export class ApiForwarder implements Forwarder {
     const chunks = this.#tunnel.send(forwardMethod, request, new AbortController().signal)
     const head = checkResponse((await chunks.next()).value)
     const parts: Uint8Array[] = []
-    for await (const part of bytesOf(chunks)) parts.push(part)
+    for await (const part of onlyBytes(chunks)) parts.push(part)
     return { head, body: concat(parts) }
   }
 
@@ -219,7 +220,7 @@ export class ApiForwarder implements Forwarder {
       group,
       route,
       url: urlOf(request),
-      body: upload === undefined ? request.body : bytesOf(upload(signal)),
+      body: upload === undefined ? request.body : onlyBytes(upload(signal)),
       client: {
         listener,
         // The worker could forge its client's address, so the worker's own address is appended.
@@ -264,15 +265,6 @@ function urlOf({ prefix, route, params, query }: ForwardedRequest): string {
   const search = new URLSearchParams()
   for (const [name, value] of Object.entries(query)) search.append(name, String(value))
   return `${prefix}${path}${search.size === 0 ? '' : `?${search.toString()}`}`
-}
-
-async function* bytesOf(items: AsyncIterable<unknown>): AsyncGenerator<Uint8Array> {
-  for await (const item of items) {
-    if (!(item instanceof Uint8Array)) {
-      throw new JangadaError('JGD_BAD_REQUEST', 'the forwarded body is not made of bytes')
-    }
-    yield item
-  }
 }
 
 function* chunksOf({ value }: RouteResponse): Generator<Uint8Array> {

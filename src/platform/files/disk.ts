@@ -12,6 +12,7 @@ import { assert } from '../../base/assert.ts'
 import { DiskError } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import { SyncWritePolicy } from './sync-write-policy.ts'
+import { ifMissing } from './missing.ts'
 
 /**
  * Zeros are written in pieces of this size. Larger pieces would slow down later writes: newer kernels cache each piece
@@ -42,15 +43,14 @@ export function directoryDisk(root: string): Disk {
       withDiskError('read', name, async () => await readFile(resolve(name))),
     list: (name) =>
       withDiskError('list', name, async () => {
-        const names = await ifAbsent([], () => readdir(resolve(name)))
+        const names = (await readdir(resolve(name)).catch(ifMissing)) ?? []
         return names.toSorted()
       }),
     exists: (name) =>
-      withDiskError('read', name, () =>
-        ifAbsent(false, async () => {
-          await stat(resolve(name))
-          return true
-        }),
+      withDiskError(
+        'read',
+        name,
+        async () => (await stat(resolve(name)).catch(ifMissing)) !== undefined,
       ),
     makeDirectory: (name) =>
       withDiskError('create directory', name, async () => {
@@ -221,15 +221,6 @@ async function withDiskError<T>(
       error,
       isSyncFailure,
     )
-  }
-}
-
-async function ifAbsent<T>(value: T, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work()
-  } catch (error) {
-    if (isSystemError(error) && error.code === 'ENOENT') return value
-    throw error
   }
 }
 

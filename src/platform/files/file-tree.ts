@@ -20,6 +20,7 @@ import { createReadStream } from 'node:fs'
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
+import { ifMissing } from './missing.ts'
 
 /** A file, link or directory to create in a tree. Missing parent directories are created with mode 0755. */
 export type TreeEntry =
@@ -71,12 +72,7 @@ export async function filesBelow(root: string, suffix: string): Promise<readonly
 
 /** The sorted names in `directory`; empty when the directory is absent. */
 export async function namesIn(directory: string): Promise<readonly string[]> {
-  try {
-    return (await readdir(directory)).toSorted()
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
+  return (await readdir(directory).catch(ifMissing))?.toSorted() ?? []
 }
 
 export const readText = (file: string): Promise<string> => readFile(file, 'utf8')
@@ -84,13 +80,8 @@ export const readText = (file: string): Promise<string> => readFile(file, 'utf8'
 export const writeText = (file: string, text: string): Promise<void> => writeFile(file, text)
 
 /** The text, or undefined when there is no such file. */
-export async function readTextIfExists(file: string): Promise<string | undefined> {
-  try {
-    return await readText(file)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
+export function readTextIfExists(file: string): Promise<string | undefined> {
+  return readText(file).catch(ifMissing)
 }
 
 export const fileExists = async (name: string): Promise<boolean> =>

@@ -1,9 +1,10 @@
 /** Implements `ports/SecretFiles` with a directory on a file system in memory. */
 import { chmodSync, chownSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { mkdir, readdir, readFile, rm, statfs } from 'node:fs/promises'
+import { mkdir, readFile, rm, statfs } from 'node:fs/promises'
 import path from 'node:path'
 import { DiskError } from '../../ports/files/disk.ts'
 import type { SecretFiles } from '../../ports/files/secret-files.ts'
+import { namesIn } from './file-tree.ts'
 
 /** The types of tmpfs and ramfs, from the kernel's `magic.h`. */
 const memoryFileSystems: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
@@ -61,15 +62,6 @@ export function directorySecretFiles(
       return path.join(directory, directoryNameOf(unit))
     },
     remove: (unit) => rm(pathOf(unit), { recursive: true, force: true }),
-  }
-}
-
-async function namesIn(directory: string): Promise<readonly string[]> {
-  try {
-    return await readdir(directory)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
   }
 }
 

@@ -14,6 +14,7 @@ import { randomUUID } from 'node:crypto'
 import { type FileHandle, lstat, mkdir, open, readdir, rename } from 'node:fs/promises'
 import path from 'node:path'
 import { runScript } from './scripts.ts'
+import { ifMissing } from '../files/missing.ts'
 
 /** `rm` alone would take long for a subvolume, and fail for a read-only one. */
 const removal = `for dir; do btrfs subvolume delete "$dir"/* >/dev/null 2>&1 || true; done
@@ -86,11 +87,6 @@ export class Area {
     await runScript({ what: 'delete old data', text, args }).catch(() => {})
     for (const each of args) this.#inUse.delete(each)
   }
-}
-
-/** For `catch`: a missing file is no error. */
-export function ifMissing(error: unknown): undefined {
-  if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
 }
 
 export const exists = async (file: string): Promise<boolean> =>

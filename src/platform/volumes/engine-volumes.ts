@@ -7,8 +7,9 @@ import type { VolumeDescription } from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { isNotFoundError } from '../docker/errors.ts'
 import { bindOptions, factsOf, holderName } from '../docker/volumes.ts'
-import { exists, ifMissing, move } from './area.ts'
+import { exists, move } from './area.ts'
 import { runScript } from './scripts.ts'
+import { ifMissing } from '../files/missing.ts'
 
 type Labels = VolumeDescription['labels']
 

@@ -8,8 +8,9 @@ import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { StoredData } from '../../ports/engine/volume-store.ts'
-import { Area, exists, ifMissing, makeDirectory, syncFile, withFile } from './area.ts'
+import { Area, exists, makeDirectory, syncFile, withFile } from './area.ts'
 import { requireProgram, runScript } from './scripts.ts'
+import { ifMissing } from '../files/missing.ts'
 
 const mebibyte = 2 ** 20
 const btrfsMagic = 0x9123683e

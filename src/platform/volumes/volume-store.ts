@@ -8,10 +8,11 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import type * as Port from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { storeDirectoryName } from '../docker/volumes.ts'
-import { Area, confinement, directoriesIn, exists, ifMissing, makeDirectory, move } from './area.ts'
+import { Area, confinement, directoriesIn, exists, makeDirectory, move } from './area.ts'
 import { type EngineVolume, EngineVolumes } from './engine-volumes.ts'
 import { createSubvolume, Pool, requireSpace, spareSpaceOf } from './pool.ts'
 import { failure, requireProgram, runScript, streamScript } from './scripts.ts'
+import { ifMissing } from '../files/missing.ts'
 
 /** ACLs travel as extended attributes, which have numbers. `--acls` would write the names of this machine's users. */
 const tar = `tar -f - -C "$1" -b 256 --numeric-owner --xattrs --xattrs-include='*'`

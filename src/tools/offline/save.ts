@@ -4,6 +4,7 @@ import path from 'node:path'
 import { JangadaError } from '../../base/errors.ts'
 import { withPartialFile } from '../../platform/files/partial-file.ts'
 import { verifySnapshot, type SnapshotReport } from './snapshot-file.ts'
+import { syncDirectory } from '../../platform/files/disk.ts'
 
 /** Only the owner may read the file, because it has the cluster's secrets or a service's data. */
 const fileMode = 0o600
@@ -64,14 +65,5 @@ export async function saveFile<T>(
       hint: 'check the path, the free space and the permissions',
       cause: error,
     })
-  }
-}
-
-async function syncDirectory(directory: string): Promise<void> {
-  const handle = await open(directory, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
   }
 }
