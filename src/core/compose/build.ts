@@ -1,7 +1,7 @@
 /** The keys `image` and `build` of a service. */
+import { resolvePath, resolveWithHome } from '../../base/text/paths.ts'
 import { isImageReference } from '../units/docker/run.ts'
 import { decodeFile, lacksFiles, locationOfFile } from './load.ts'
-import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'
 import { interpolate } from './variables.ts'

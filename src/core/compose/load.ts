@@ -1,10 +1,10 @@
 /** Finds the Compose files of a project, resolves `include` and `extends`, and merges the files. */
+import { resolvePath, directoryOf, baseName, relativePath } from '../../base/text/paths.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'
 import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
 import { parseBoolean } from '../units/docker-values.ts'
 import { mergeMappings, normalize, withoutReplacedItems, withoutResets } from './merge.ts'
-import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
 import {
   Field,
   type Mapping,

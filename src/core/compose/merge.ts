@@ -3,7 +3,7 @@
  * Compose specification. `normalize` first converts each key that has several syntaxes to one canonical form. The
  * other files of this folder read only that form.
  */
-import { resolvePath } from './paths.ts'
+import { resolvePath } from '../../base/text/paths.ts'
 import { type Mapping, mappingOf, toPlainData, type Value } from './values.ts'
 
 export type Normalizer = (value: Value) => Value

@@ -4,6 +4,7 @@
  * A relative path never means a path of the machine that runs the container. If the path contains files, the client
  * uploads them. Otherwise the path becomes a volume for the container's data.
  */
+import { resolvePath, resolveWithHome, relativePath } from '../../base/text/paths.ts'
 import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
 import { fromUtf8, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
@@ -13,7 +14,6 @@ import { parseBytes } from '../units/docker-values.ts'
 import { copyKeys, declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import { lacksFiles, type LoadedProject, lookupAt } from './load.ts'
-import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, taskSlotPlaceholder, joinFields, type ServiceContext } from './plan.ts'
 import { isWrittenForSwarm } from './spread.ts'
 import type { Field } from './values.ts'

@@ -1,4 +1,5 @@
 /** The keys that describe a service's process: command, variables, health check, and keys that map to one flag. */
+import { resolveWithHome } from '../../base/text/paths.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { isCdiName, parseDuration, splitOnce } from '../units/docker-values.ts'
 import {
@@ -7,7 +8,6 @@ import {
   parseKeyValueFile,
 } from '../units/syntax/environment.ts'
 import { decodeFile, lacksFiles, lookupAt, locationOfFile } from './load.ts'
-import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
 import { readSecurityOptions } from './security-options.ts'
 import type { Field } from './values.ts'

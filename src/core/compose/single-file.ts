@@ -1,7 +1,7 @@
 /** Rewrites a merged project so that it keeps its meaning as a single file in the project's directory. */
+import { resolvePath, relativePath } from '../../base/text/paths.ts'
 import { type LoadedProject, lookupAt } from './load.ts'
 import { forItems, forKeys, type Normalizer } from './merge.ts'
-import { relativePath, resolvePath } from './paths.ts'
 import { type Mapping, mappingOf, type SourceLocation, type Value } from './values.ts'
 
 const scalar = (at: SourceLocation, text: string): Value => ({ kind: 'scalar', at, text })

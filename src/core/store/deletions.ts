@@ -6,6 +6,7 @@
 import type { Operation } from './types.ts'
 import { maxKeysDeletedTogether } from './types.ts'
 import type { Versions } from './versions.ts'
+import { lowerBound } from './ordered-map.ts'
 
 export type Deletion = Extract<Operation, { kind: 'delete' }>
 
@@ -31,19 +32,8 @@ export class Deletions {
   }
 
   #within(from: string, end: string): readonly string[] {
-    const first = this.#lowerBound(from)
-    return end > from ? this.#keys.slice(first, this.#lowerBound(end)) : noKeys
-  }
-
-  #lowerBound(key: string): number {
-    let low = 0
-    let high = this.#keys.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.#keys[middle]! < key) low = middle + 1
-      else high = middle
-    }
-    return low
+    const first = lowerBound(this.#keys, from)
+    return end > from ? this.#keys.slice(first, lowerBound(this.#keys, end)) : noKeys
   }
 }
 

@@ -152,7 +152,7 @@ function insert<V>(chunk: Chunk<V>, at: number, key: string, value: V): void {
 }
 
 /** Returns the index of the first key that is greater than or equal to `key`. `keys` must be in ascending order. */
-function lowerBound(keys: readonly string[], key: string): number {
+export function lowerBound(keys: readonly string[], key: string): number {
   let low = 0
   let high = keys.length
   while (low < high) {

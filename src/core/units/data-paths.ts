@@ -1,4 +1,5 @@
 /** The host paths and host ports that a container uses. */
+import { resolvePath } from '../../base/text/paths.ts'
 import type { HostConfig } from '../../base/units/container-spec.ts'
 
 /**
@@ -24,14 +25,7 @@ const systemPath =
   /^\/(?:$|tmp$|etc\/(?:hosts|resolv\.conf|machine-id)$|usr\/bin\/|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker(?!\/volumes\/)))(?:\/|$))/
 
 /** Removes `.` and `..`, so that `/var/log/../lib` does not count as a path under `/var/log`. */
-function normalizeSource(path: string): string {
-  const parts: string[] = []
-  for (const part of path.split('/')) {
-    if (part === '..') parts.pop()
-    else if (part !== '' && part !== '.') parts.push(part)
-  }
-  return `/${parts.join('/')}`
-}
+const normalizeSource = (path: string): string => resolvePath('/', path)
 
 /** Whether a service may keep data under this host path. */
 export const mayHoldData = (path: string): boolean =>

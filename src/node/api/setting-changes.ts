@@ -18,19 +18,27 @@ export function applyChanges<Value>(
   changes: readonly (readonly [string, string])[],
 ): Value {
   return changes.reduce((before, [name, text]) => {
-    const setting = settings.find((each) => each.name === name)
-    if (setting === undefined) {
-      const names = settings.map((each) => each.name)
-      const suggestion = nearestWord(name, names)
-      throw badRequest(
-        `${kind} have no setting ${name}`,
-        suggestion === undefined
-          ? `the settings are ${names.join(', ')}`
-          : `did you mean ${suggestion}?`,
-      )
-    }
+    const setting = findSetting(settings, name, `${kind} have no setting ${name}`)
     const changed = setting.withValue(before, text)
     if (changed === undefined) throw badRequest(`${name}=${text}: expected ${setting.values}`)
     return changed
   }, record)
+}
+
+/** Throws `message` for an unknown name. */
+export function findSetting<S extends { readonly name: string }>(
+  settings: readonly S[],
+  name: string,
+  message: string,
+): S {
+  const found = settings.find((setting) => setting.name === name)
+  if (found !== undefined) return found
+  const names = settings.map((setting) => setting.name)
+  const suggestion = nearestWord(name, names)
+  throw badRequest(
+    message,
+    suggestion === undefined
+      ? `the settings are ${names.join(', ')}`
+      : `did you mean ${suggestion}?`,
+  )
 }

@@ -14,6 +14,8 @@ import type { BindingRecord } from '../../core/records/schemas/boot.ts'
 import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 
+type NonceContext = Pick<EnrolContext, 'clusterKeys' | 'store' | 'crypto' | 'clock'>
+
 /**
  * Creates a nonce for the booting `machine`. Rejects with JGD_NOT_LEADER when this node does not have the key for
  * nonces: that code tells the caller to ask another node, which need not be the leader. Rejects with JGD_CONFLICT when
@@ -23,12 +25,7 @@ import type { EnrolContext } from './context.ts'
  * boot node is trusted like a voter (its role ceiling is `voter`), so it could write a binding itself anyway.
  */
 export async function createBootNonce(
-  {
-    clusterKeys,
-    store,
-    crypto,
-    clock,
-  }: Pick<EnrolContext, 'clusterKeys' | 'store' | 'crypto' | 'clock'>,
+  { clusterKeys, store, crypto, clock }: NonceContext,
   machine: NonceRequest,
 ): Promise<string> {
   const key = await clusterKeys.nonceKey()
@@ -46,12 +43,7 @@ export async function createBootNonce(
  * Rejects with JGD_NOT_LEADER like `createBootNonce`.
  */
 export async function isUnusedBootNonce(
-  {
-    clusterKeys,
-    store,
-    crypto,
-    clock,
-  }: Pick<EnrolContext, 'clusterKeys' | 'store' | 'crypto' | 'clock'>,
+  { clusterKeys, store, crypto, clock }: NonceContext,
   nonce: string,
 ): Promise<boolean> {
   const key = await clusterKeys.nonceKey()

@@ -1,11 +1,11 @@
 /** Plans a Compose project from files in memory, and derives the unit file and the container of each service. */
+import { resolvePath, relativePath } from '../../../src/base/text/paths.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import type { MachineId } from '../../../src/base/ids.ts'
 import { firstUnitOf } from '../../../src/base/units/projects.ts'
 import type { LocalComputer } from '../../../src/base/units/projects.ts'
 import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts'
-import { relativePath, resolvePath } from '../../../src/core/compose/paths.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'
 import { planProject } from '../../../src/core/compose/project.ts'
 import { asSingleFile } from '../../../src/core/compose/single-file.ts'

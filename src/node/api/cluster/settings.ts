@@ -1,7 +1,6 @@
 /** API routes for the cluster settings, which are defined in `core/records/settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { nearestWord } from '../../../base/text/nearest.ts'
 import { cutText } from '../../../base/text/text.ts'
 import { clusterSettings, hosts } from '../../../core/records/keyspace.ts'
 import {
@@ -11,7 +10,6 @@ import {
 import {
   acmeDirectoryOf,
   findSettingsConflict,
-  type Setting,
   settingsList,
 } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -27,6 +25,7 @@ import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { requireProxyPortsFree } from '../../workloads/hosts.ts'
+import { findSetting } from '../setting-changes.ts'
 
 const changesSchema = Type.Object({
   settings: Type.Record(
@@ -101,7 +100,7 @@ async function buildSettingsTransaction(
   let value: ClusterSettingsRecord = stored.value
   const changeTexts: string[] = []
   for (const [name, text] of changes) {
-    const setting = settingOf(name)
+    const setting = findSetting(settingsList, name, `the setting ${name} does not exist`)
     const newSettings = setting.withValue(value, text)
     if (newSettings === undefined)
       throw badRequest(`${name}=${shown(text)}: expected ${setting.values}`)
@@ -138,17 +137,4 @@ async function checkAcmeDirectory(
   const cause = await acme.checkDirectory({ url, rootPem: after.acmeRoot })
   if (cause !== undefined)
     throw new JangadaError('JGD_ACME_DIRECTORY', `cannot use the ACME directory ${url}: ${cause}`)
-}
-
-function settingOf(name: string): Setting {
-  const found = settingsList.find((setting) => setting.name === name)
-  if (found !== undefined) return found
-  const names = settingsList.map((setting) => setting.name)
-  const suggestion = nearestWord(name, names)
-  throw badRequest(
-    `the setting ${name} does not exist`,
-    suggestion === undefined
-      ? `the settings are ${names.join(', ')}`
-      : `did you mean ${suggestion}?`,
-  )
 }

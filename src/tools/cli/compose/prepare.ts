@@ -1,4 +1,5 @@
 /** Uploads the files and secrets of a plan's services, and builds their images. */
+import { resolvePath, resolveWithHome, relativePath } from '../../../base/text/paths.ts'
 import type { Architecture } from '../../../base/machines/architecture.ts'
 import {
   architectureOfBuiltImage,
@@ -11,7 +12,6 @@ import { JangadaError } from '../../../base/errors.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
 import { machineResolver, specOf, storedSecretName } from '../../../core/compose/deployment.ts'
 import { nullDevice, projectServicesMax } from '../../../base/units/projects.ts'
-import { relativePath, resolvePath, resolveWithHome } from '../../../core/compose/paths.ts'
 import type {
   BlobMountPlan,
   BuildPlan,

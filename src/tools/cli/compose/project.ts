@@ -1,9 +1,9 @@
 /** The options that all `compose` commands share, and how the commands find their project. */
 import type { Argv, InferredOptionTypes } from 'yargs'
+import { resolvePath } from '../../../base/text/paths.ts'
 import { GrowingBytes } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
-import { resolvePath } from '../../../core/compose/paths.ts'
 import { problemText, Report } from '../../../core/compose/values.ts'
 import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import type { ProjectFiles } from '../../../ports/files/blobs.ts'
