@@ -2,15 +2,11 @@
  * Tests that every implementation of `ports/Containers` must pass. The containers run busybox programs.
  */
 import type { Test } from 'tap'
+import type { ContainerFacts } from '../../src/base/units/engine-facts.ts'
 import type { ContainerSpec } from '../../src/base/units/container-spec.ts'
 import { allLines } from '../support/fixed-logs.ts'
 import { type Clock, sleep } from '../../src/ports/clock.ts'
-import type {
-  ContainerEvent,
-  ContainerFacts,
-  Containers,
-  ExecProcess,
-} from '../../src/ports/engine/containers.ts'
+import type { ContainerEvent, Containers, ExecProcess } from '../../src/ports/engine/containers.ts'
 import { pullOptions } from '../support/pull-options.ts'
 
 export interface ContainersFixture {

@@ -2,6 +2,7 @@
  * One simulated machine: a disk, a container engine, and at most one Jangada process. The disk and the engine outlive
  * the process.
  */
+import type { KernelResource, HostMemory } from '../../src/base/machines/usage.ts'
 import type { Architecture } from '../../src/base/machines/architecture.ts'
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
@@ -24,7 +25,6 @@ import type { MachineFacts } from '../../src/node/enrol/messages.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 import type { Crypto } from '../../src/ports/crypto.ts'
 import type { Disk } from '../../src/ports/files/disk.ts'
-import type { HostMemory, KernelResource } from '../../src/ports/host/host.ts'
 import { SimulatedClock, wallMsAtZero } from './ports/clock.ts'
 import { SimulatedDisk } from './ports/disk/disk.ts'
 import { SimulatedEngine } from './ports/engine/engine.ts'

@@ -3,6 +3,7 @@
  * resource is nearly exhausted. When it runs out, programs cannot start a process, open a file or connect, even if
  * processor, memory and disk are free.
  */
+import type { KernelResource } from '../../base/machines/usage.ts'
 import {
   type ActiveCondition,
   updateLevel,
@@ -20,15 +21,8 @@ export const usageThreshold: Threshold = {
   endsAfterMs: 60_000,
 }
 
-/** The usage of a kernel resource. `ports/KernelResource` has this shape. */
-export interface ResourceUsage {
-  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
-  readonly used: number
-  readonly max: number
-}
-
 export interface KernelResourcesState {
-  readonly levels: ReadonlyMap<ResourceUsage['kind'], LevelState>
+  readonly levels: ReadonlyMap<KernelResource['kind'], LevelState>
   readonly conditions: readonly ActiveCondition[]
 }
 
@@ -41,7 +35,7 @@ const conditionTexts = {
   processes: {
     type: 'PIDPressure',
     reason: 'ProcessesUsedUp',
-    text: ({ used, max }: ResourceUsage, name: string) =>
+    text: ({ used, max }: KernelResource, name: string) =>
       `${name} has ${used} processes and threads, and the kernel allows ${max}. At the limit no new process can start. ` +
       'Next: run "ps -eLo comm= | sort | uniq -c | sort -n" on that machine to find their programs; limit a unit ' +
       'with --pids-limit in its file',
@@ -49,28 +43,28 @@ const conditionTexts = {
   'open-files': {
     type: 'OpenFilesPressure',
     reason: 'OpenFilesUsedUp',
-    text: ({ used, max }: ResourceUsage, name: string) =>
+    text: ({ used, max }: KernelResource, name: string) =>
       `${name} has ${used} open files, and the kernel allows ${max}. At the limit no program can open another file. ` +
       `Next: run "sysctl -w fs.file-max=${2 * max}" on that machine; "lsof" lists the open files`,
   },
   conntrack: {
     type: 'ConntrackPressure',
     reason: 'ConnectionsUsedUp',
-    text: ({ used, max }: ResourceUsage, name: string) =>
+    text: ({ used, max }: KernelResource, name: string) =>
       `the firewall of ${name} tracks ${used} connections, and its limit is ${max}. At the limit it drops new connections. ` +
       `Next: run "sysctl -w net.netfilter.nf_conntrack_max=${2 * max}" on that machine, and set the same value in /etc/sysctl.d`,
   },
   'tcp-memory': {
     type: 'SocketPressure',
     reason: 'SocketMemoryUsedUp',
-    text: ({ used, max }: ResourceUsage, name: string) =>
+    text: ({ used, max }: KernelResource, name: string) =>
       `the TCP sockets of ${name} use ${used} pages of memory, and the kernel allows ${max}. At the limit it drops packets. ` +
       'Next: run "ss -tmp" on that machine to find the programs with full queues, or raise net.ipv4.tcp_mem',
   },
   'process-fds': {
     type: 'FileDescriptorPressure',
     reason: 'FileDescriptorsUsedUp',
-    text: ({ used, max }: ResourceUsage, name: string) =>
+    text: ({ used, max }: KernelResource, name: string) =>
       `Jangada on ${name} has ${used} open files and sockets, and its limit is ${max}. At the limit it accepts no connections. ` +
       'Next: run "ss -tp | grep jangada" on that machine to find its clients, or raise LimitNOFILE= of jangada.service',
   },
@@ -82,11 +76,11 @@ const conditionTexts = {
  */
 export function updateKernelResources(
   previous: KernelResourcesState,
-  resources: readonly ResourceUsage[],
+  resources: readonly KernelResource[],
   nowMs: number,
   name: string,
 ): KernelResourcesState {
-  const levels = new Map<ResourceUsage['kind'], LevelState>()
+  const levels = new Map<KernelResource['kind'], LevelState>()
   const conditions: ActiveCondition[] = []
   for (const resource of resources) {
     const previousLevel = previous.levels.get(resource.kind) ?? initialLevel

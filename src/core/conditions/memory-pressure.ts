@@ -3,6 +3,7 @@
  * waiting for memory. Sources: the kernel's estimate (MemAvailable) and, where the kernel has it, its
  * pressure stall information.
  */
+import type { HostMemory } from '../../base/machines/usage.ts'
 import {
   type ActiveCondition,
   updateLevel,
@@ -32,14 +33,6 @@ export const stallThreshold: Threshold = {
   endsAfterMs: 60_000,
 }
 
-export interface MemoryUse {
-  readonly totalBytes: number
-  /** Memory that programs can get without swapping. */
-  readonly availableBytes: number
-  /** Undefined when the kernel does not report it. */
-  readonly stalledPercent: number | undefined
-}
-
 export interface MemoryState {
   readonly use: LevelState
   readonly stall: LevelState
@@ -55,7 +48,7 @@ export const initialMemoryState: MemoryState = {
 /** `name`: the machine's name in the message. */
 export function updateMemoryPressure(
   previous: MemoryState,
-  memory: MemoryUse,
+  memory: HostMemory,
   nowMs: number,
   name: string,
 ): MemoryState {
@@ -71,7 +64,7 @@ export function updateMemoryPressure(
 }
 
 function lowMemory(
-  { availableBytes, stalledPercent = 0 }: MemoryUse,
+  { availableBytes, stalledPercent = 0 }: HostMemory,
   isUsedUp: boolean,
   name: string,
 ): ActiveCondition {

@@ -5,6 +5,7 @@
  * of the machine are removed. These can be pulled again. An image that a user loaded by hand may exist
  * nowhere else.
  */
+import type { ImageFacts } from '../../base/units/engine-facts.ts'
 import type { PulledImage } from './pulled-images.ts'
 import { isCopyTag } from '../../base/units/image-digests.ts'
 
@@ -15,15 +16,6 @@ import { isCopyTag } from '../../base/units/image-digests.ts'
 export const unusedMsMin = 120_000
 /** The number of images that are removed before the disk and the images are checked again. */
 export const removalsMax = 16
-
-/** An image that the engine has. `ports/ImageFacts` has this shape. */
-export interface EngineImage {
-  readonly id: string
-  readonly names: readonly string[]
-  readonly sizeBytes: number
-  /** The engine has a container with this image, running or not. */
-  readonly isInUse: boolean
-}
 
 /** `ports/DiskSpace` has this shape. */
 export interface DiskSpace {
@@ -40,7 +32,7 @@ export interface ImageGcInput {
   readonly bounds: { readonly ceilingPercent: number; readonly floorPercent: number }
   /** A cleanup is in progress: the disk was above the ceiling, and has not reached the floor since. */
   readonly isRunning: boolean
-  readonly engineImages: readonly EngineImage[]
+  readonly engineImages: readonly ImageFacts[]
   readonly pulledImages: readonly PulledImage[]
   /** The image ids of all units placed on this machine, including units that have no container. */
   readonly neededIds: ReadonlySet<string>
@@ -53,7 +45,7 @@ export type ImageGcDecision =
   /**
    * The images to remove, in this order, until the disk is at the floor. Not empty, at most `removalsMax`.
    */
-  | { readonly kind: 'remove'; readonly images: readonly EngineImage[] }
+  | { readonly kind: 'remove'; readonly images: readonly ImageFacts[] }
   /** Every removable image was used within the last `unusedMsMin`. These images may be removed later. */
   | { readonly kind: 'nothing-yet' }
   /** The disk is above the floor, and no image may be removed. */
@@ -92,7 +84,7 @@ export function chooseImagesToRemove(input: ImageGcInput): ImageGcDecision {
   const wantedFreeBytes = isForInodes
     ? Infinity
     : totalBytes * (1 - input.bounds.floorPercent / 100)
-  const images: EngineImage[] = []
+  const images: ImageFacts[] = []
   // Removing an image does not free the layers that it shares with other images. The list may therefore be too short,
   // and the next call adds the rest.
   let expectedFreeBytes = freeBytes
@@ -111,7 +103,7 @@ function removableImages({
   neededIds,
   refusedIds,
   nowMs,
-}: ImageGcInput): readonly { readonly image: EngineImage; readonly unusedMs: number }[] {
+}: ImageGcInput): readonly { readonly image: ImageFacts; readonly unusedMs: number }[] {
   const pulledById = new Map(pulledImages.map((image) => [image.id, image]))
   return engineImages
     .flatMap((image) => {

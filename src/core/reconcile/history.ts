@@ -2,6 +2,7 @@
  * The history of a unit on this machine: its last run, its restarts and its failures. It is updated at each
  * reconciliation.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { hookName } from '../../base/units/lifecycle.ts'
@@ -17,7 +18,6 @@ import {
 import type {
   DesiredUnit,
   HookFailure,
-  ObservedContainer,
   ReportedState,
   StartFailure,
   RunResult,
@@ -27,7 +27,7 @@ import type {
 } from './types.ts'
 
 /** A container, with the ownership parsed from its labels. */
-export interface OwnedContainer extends ObservedContainer {
+export interface OwnedContainer extends ContainerFacts {
   readonly owner: Ownership
 }
 
@@ -46,13 +46,13 @@ export interface UnitView {
 }
 
 /** Whether a running container may get traffic. */
-export const isReady = (container: ObservedContainer): boolean =>
+export const isReady = (container: ContainerFacts): boolean =>
   isPastHooks(container) && (container.health?.status ?? 'healthy') === 'healthy'
 
-export const hasExited = ({ state }: ObservedContainer): boolean =>
+export const hasExited = ({ state }: ContainerFacts): boolean =>
   state === 'exited' || state === 'dead'
 
-export const isRunning = ({ state }: ObservedContainer): boolean =>
+export const isRunning = ({ state }: ContainerFacts): boolean =>
   state === 'running' || state === 'paused' || state === 'restarting'
 
 /**

@@ -1,6 +1,7 @@
 /**
  * The types of the reconciliation: desired units, observed containers, and the actions that follow from both.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
 import type { RestartPolicy, StopRule } from '../../base/units/lifecycle.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
@@ -95,34 +96,6 @@ export interface DesiredUnit {
         readonly load: 'not-found' | 'error'
         readonly message: string
       }
-}
-
-/** A container as the engine reports it. `ports/ContainerFacts` has this shape. */
-export interface ObservedContainer {
-  readonly id: string
-  readonly name: string
-  readonly imageDigest: string
-  readonly image: string
-  readonly labels: Readonly<Record<string, string>>
-  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
-  readonly exitCode: number | undefined
-  /** `startedAtMs` and `finishedAtMs` use the engine's wall clock. */
-  readonly startedAtMs: number | undefined
-  readonly finishedAtMs: number | undefined
-  /**
-   * Identifies the engine process that reported the exit (see `Ownership.engineInstance`); set once the container has
-   * exited.
-   */
-  readonly reportedBy?: string
-  readonly health?: { readonly status: Health; readonly output: string }
-  /** During its last run, the kernel killed a process of the container for lack of memory. */
-  readonly isOutOfMemory?: true
-  /** Undefined without a limit. */
-  readonly memoryLimitBytes?: number
-  readonly volumes?: readonly string[]
-  readonly anonymousVolumePaths?: readonly string[]
-  /** In ascending order. */
-  readonly exposedPorts?: readonly number[]
 }
 
 /** The result of a container's health check, in Docker's words. */
@@ -251,7 +224,7 @@ export type Action =
       readonly kind: 'post-start'
       readonly unit: UnitName
       readonly hash: string
-      readonly container: Pick<ObservedContainer, 'id' | 'name'>
+      readonly container: Pick<ContainerFacts, 'id' | 'name'>
     }
   /** Pull the images for the next start, while the unit's old container still runs. */
   | { readonly kind: 'pull-images'; readonly unit: UnitName; readonly hash: string }
@@ -330,7 +303,7 @@ export interface ReconcileInput {
   readonly nowMs: number
   readonly desired: readonly DesiredUnit[]
   /** Undefined when the engine does not answer: then the agent does not know which containers run. */
-  readonly containers: readonly ObservedContainer[] | undefined
+  readonly containers: readonly ContainerFacts[] | undefined
   /** Containers that have exited according to the kernel, while the engine does not answer. */
   readonly exitedContainers?: ReadonlySet<string>
   readonly history: ReadonlyMap<UnitName, UnitHistory>

@@ -7,6 +7,7 @@
  * state directory (for example which images it pulled for units). Stopping or killing the agent does not affect any
  * container.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { type UnitName, unitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -26,7 +27,7 @@ import type {
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
 import type { Timer } from '../../ports/clock.ts'
-import type { ContainerFacts, EngineInfo } from '../../ports/engine/containers.ts'
+import type { EngineInfo } from '../../ports/engine/containers.ts'
 import type { Images } from '../../ports/engine/images.ts'
 import type { HostFacts } from '../../ports/host/host.ts'
 import type { NewEvent } from '../cluster-state/events.ts'

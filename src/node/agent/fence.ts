@@ -4,6 +4,7 @@
  * run twice starts only while heartbeats are acknowledged. Its placement must also have been read after the last gap in
  * the acknowledgements, because the leader may have removed the placement while the machine was out of contact.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { describeError } from '../../base/errors.ts'
 import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
@@ -19,7 +20,6 @@ import { generationOf, placements } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
-import type { ContainerFacts } from '../../ports/engine/containers.ts'
 import type { Fencer } from '../../ports/host/fencer.ts'
 import type { Log } from '../../ports/log.ts'
 import type { putEvent } from '../cluster-state/events.ts'

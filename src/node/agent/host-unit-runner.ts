@@ -2,6 +2,7 @@
  * Watches the host units (units that the machine's systemd runs instead of the container engine), and carries out the
  * actions of `core/reconcile/host-units.ts`.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { memoize } from '../../base/collections/memoize.ts'
 import { assertNever } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
@@ -29,7 +30,6 @@ import { installedFile, requiredUnits } from '../../core/units/host/installed-fi
 import { unitTypeOf } from '../../core/units/names.ts'
 import type { HostUnitSpec } from '../../core/units/types.ts'
 import { sleep, type Timer } from '../../ports/clock.ts'
-import type { ContainerFacts } from '../../ports/engine/containers.ts'
 import type { AgentOptions } from './agent-options.ts'
 import { type Fence, StartNotAllowed } from './fence.ts'
 import { hostDependencyRules, type PlacedUnits } from './placed-units.ts'

@@ -4,6 +4,7 @@
  * their results to the leader. The container and its directory stay until the leader has stored the result and deleted
  * the unit. So a restarted agent can send the report again.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
@@ -34,7 +35,7 @@ import type {
 import { instanceVariables } from '../../core/units/sections/job-instance.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { ContainerFacts, Containers } from '../../ports/engine/containers.ts'
+import type { Containers } from '../../ports/engine/containers.ts'
 import type { Log } from '../../ports/log.ts'
 import type { ResultDirectories } from '../../ports/files/result-directories.ts'
 

@@ -2,9 +2,10 @@
  * Finds units that still use this machine's former name servers. The engine keeps a `resolv.conf` for each container,
  * and this module compares that file with the machine's current name servers.
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { isOutdated, nameServersOf } from '../../core/conditions/name-servers-outdated.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
-import type { ContainerFacts, EngineInfo } from '../../ports/engine/containers.ts'
+import type { EngineInfo } from '../../ports/engine/containers.ts'
 import type { Host } from '../../ports/host/host.ts'
 
 /** Ample for three name servers and a few search domains. */

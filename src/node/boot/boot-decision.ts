@@ -34,6 +34,7 @@ export interface BootDecisionOptions {
   readonly links: ReadonlySet<BootLink>
   readonly cluster: BootCluster
   readonly assets: BootAssets
+  /** The program that this node runs. Machines that boot over the network download it from here and run it too. */
   readonly binary: NodeBinary
   readonly boots: Pick<
     BootsInProgress,

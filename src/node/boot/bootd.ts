@@ -5,59 +5,27 @@
 import { utf8 } from '../../base/encoding/bytes.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
-import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import { renderGrubConfig } from '../../core/netboot/scripts/grub.ts'
-import type { Clock } from '../../ports/clock.ts'
-import type { Datagrams } from '../../ports/network/datagrams.ts'
-import type { Log } from '../../ports/log.ts'
-import type { Metrics } from '../../ports/metrics.ts'
-import type { NodeBinary } from '../assets/image-copies.ts'
-import type { Bindings, BootCluster, BootLink, RelayedSubnet } from './bindings.ts'
+import type { BootLink } from './bindings.ts'
 import type { BootsInProgress } from './boots-in-progress.ts'
 import { Downloads } from './downloads.ts'
-import { type DhcpServer, type OnUnknownRelay, openDhcpServer } from './dhcp-server.ts'
-import type { OnForeignServer, OnModeChange, OnProbeFailure } from './dhcp-mode.ts'
-import { bootRoutes } from './http.ts'
-import type { KnownServers } from './known-servers.ts'
-import type { BootAssets } from './boot-decision.ts'
-import type { BootRoutes, ScriptTemplates } from './http.ts'
+import { type DhcpServer, openDhcpServer, type DhcpServerOptions } from './dhcp-server.ts'
+import { bootRoutes, type BootHttpOptions } from './http.ts'
+import type { BootRoutes } from './http.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
 import { openTftpServer } from './tftp-server.ts'
 
-export interface BootdOptions {
-  readonly datagrams: Datagrams
-  readonly clock: Clock
-  readonly log: Log
-  readonly metrics: Metrics
-  readonly bindings: Bindings
-  readonly knownServers: KnownServers
+export interface BootdOptions extends Omit<
+  DhcpServerOptions & BootHttpOptions,
+  'link' | 'links' | 'downloads'
+> {
   readonly boots: BootsInProgress
-  readonly cluster: BootCluster
-  /** The subnets whose machines reach this node through relays. */
-  readonly relayedSubnets: () => readonly RelayedSubnet[]
   /**
    * Resolves when `bindings`, `cluster` and the settings of the subnets have been read. No link opens until then.
    * Otherwise the node could assign addresses to the clients of another DHCP server, or mistake known machines for new
    * ones.
    */
   readonly recordsListed: Promise<unknown>
-  /** Asks a voter for a nonce. The machine later uses the nonce to prove that a boot node booted it. */
-  readonly createNonce: (machine: NonceRequest) => Promise<string>
-  /** Asks a voter whether a machine that presents this nonce is still booting. */
-  readonly isUnusedNonce: (nonce: string) => Promise<boolean>
-  readonly assets: BootAssets
-  /** The program that this node runs. Machines that boot over the network download it from here and run it too. */
-  readonly binary: NodeBinary
-  /** iPXE, shim and GRUB by file name. TFTP serves these files and the configuration of GRUB, and no others. */
-  readonly loaders: ReadonlyMap<string, Uint8Array>
-  readonly templates: ScriptTemplates
-  /** The port of the web server for plain HTTP, which calls `routes`. */
-  readonly httpPort: number
-  readonly onBootStep: OnBootStep
-  readonly onModeChange: OnModeChange
-  readonly onForeignServer: OnForeignServer
-  readonly onProbeFailure: OnProbeFailure
-  readonly onUnknownRelay: OnUnknownRelay
 }
 
 export interface Bootd {

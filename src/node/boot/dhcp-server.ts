@@ -21,37 +21,29 @@ import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/networ
 import { unspecified } from '../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
 import { assertNever, assertPresent } from '../../base/assert.ts'
-import type { Clock } from '../../ports/clock.ts'
 import type { DatagramSocket, Datagrams, Endpoint } from '../../ports/network/datagrams.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
-import type { BindRequest, Bindings, BootCluster, BootLink } from './bindings.ts'
+import type { BindRequest, Bindings, BootCluster } from './bindings.ts'
 import type { RelayedSubnet, ServedSubnet } from './bindings.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
 import type { BootsInProgress } from './boots-in-progress.ts'
-import { DhcpModeDetector } from './dhcp-mode.ts'
-import type { OnForeignServer, OnModeChange, OnProbeFailure } from './dhcp-mode.ts'
-import type { KnownServers } from './known-servers.ts'
+import { DhcpModeDetector, type DhcpModeOptions } from './dhcp-mode.ts'
+import type { OnForeignServer } from './dhcp-mode.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 
-export interface DhcpServerOptions {
+export interface DhcpServerOptions extends Omit<DhcpModeOptions, 'bootNodeAddresses'> {
   readonly datagrams: Pick<Datagrams, 'open'>
-  readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
   readonly bindings: Bindings
   readonly cluster: BootCluster
-  readonly link: BootLink
   /** The subnets whose machines reach this node through relays. */
   readonly relayedSubnets: () => readonly RelayedSubnet[]
-  readonly knownServers: KnownServers
   readonly boots: Pick<BootsInProgress, 'begin' | 'continue' | 'setForeignAddress' | 'useBinding'>
   readonly httpPort: number
   readonly onBootStep: OnBootStep
-  readonly onModeChange: OnModeChange
-  readonly onForeignServer: OnForeignServer
-  readonly onProbeFailure: OnProbeFailure
   readonly onUnknownRelay: OnUnknownRelay
 }
 

@@ -70,7 +70,7 @@ export interface BootHttpOptions extends BootDecisionOptions {
   /** The subnets whose machines reach this node through relays. */
   readonly relayedSubnets: () => readonly RelayedSubnet[]
   readonly bindings: Pick<Bindings, 'lookupAddress'>
-  /** The same loaders that TFTP serves, for UEFI HTTP boot. */
+  /** iPXE, shim and GRUB by file name, for TFTP and UEFI HTTP boot. */
   readonly loaders: ReadonlyMap<string, Uint8Array>
   readonly templates: ScriptTemplates
   /** Asks a voter whether a machine that presents this nonce is still booting. */

@@ -32,16 +32,16 @@ export interface SnapshotReading {
 }
 
 /**
- * A snapshot that is being received from another member. `abandon` may be called after `end`; it does not delete a
+ * A snapshot that is being received from another member. `abort` may be called after `finish`; it does not delete a
  * snapshot that is already in use.
  */
-export interface SnapshotStage {
+export interface SnapshotReceiver {
   write(bytes: Uint8Array): Promise<void>
   /**
    * The snapshot is complete and durable when the promise resolves. It takes effect when passed to `Wal.append`.
    */
-  end(): Promise<void>
-  abandon(): Promise<void>
+  finish(): Promise<void>
+  abort(): Promise<void>
 }
 
 export class SnapshotFiles {
@@ -121,7 +121,7 @@ export class SnapshotFiles {
   /**
    * Starts writing the file for `snapshot`. This method and the methods of the returned stage throw only `DiskError`.
    */
-  async stage(snapshot: SnapshotRef): Promise<SnapshotStage> {
+  async stage(snapshot: SnapshotRef): Promise<SnapshotReceiver> {
     const path = this.#path(snapshot, suffix)
     this.#stageCount += 1
     const part = this.#path(snapshot, `.${this.#stageCount}${partSuffix}`)
@@ -133,7 +133,7 @@ export class SnapshotFiles {
       if (isOpen) await file.close()
       isOpen = false
     }
-    const abandon = async (): Promise<void> => {
+    const abort = async (): Promise<void> => {
       await close()
       await this.#disk.remove(part)
       if (this.#staged.get(path) !== staged) return
@@ -143,12 +143,12 @@ export class SnapshotFiles {
     try {
       await writer.begin(this.#identity, snapshot)
     } catch (error) {
-      await abandon().catch(() => undefined)
+      await abort().catch(() => undefined)
       throw error
     }
     return {
       write: (bytes) => writer.write(bytes),
-      end: async () => {
+      finish: async () => {
         await writer.end()
         await close()
         await this.#disk.rename(part, staged)
@@ -156,7 +156,7 @@ export class SnapshotFiles {
         this.#staged.set(path, staged)
         if (replaced !== undefined) await this.#disk.remove(replaced)
       },
-      abandon,
+      abort,
     }
   }
 

@@ -42,7 +42,7 @@ import { LogWriter, type WriteMeter } from './log-writer.ts'
 import { walPaths, type WalPaths } from './paths.ts'
 import type { Replay } from './replay.ts'
 import { createSegment, firstFrameOffset } from './segment.ts'
-import { type SnapshotReading, SnapshotFiles, type SnapshotStage } from './snapshots.ts'
+import { type SnapshotReading, SnapshotFiles, type SnapshotReceiver } from './snapshots.ts'
 
 export interface WalOptions {
   /** The path of the log directory below the disk's root. */
@@ -202,12 +202,12 @@ export class Wal {
    * with a disk error. After JGD_DISK_FAILED the whole log has failed; after the other codes it
    * continues.
    */
-  async stageSnapshot(snapshot: SnapshotRef): Promise<SnapshotStage> {
+  async stageSnapshot(snapshot: SnapshotRef): Promise<SnapshotReceiver> {
     const stage = await this.#changeFiles(writingSnapshot, () => this.#snapshots.stage(snapshot))
     return {
       write: (bytes) => this.#changeFiles(writingSnapshot, () => stage.write(bytes)),
-      end: () => this.#changeFiles(writingSnapshot, () => stage.end()),
-      abandon: () => this.#changeFiles(writingSnapshot, () => stage.abandon()),
+      finish: () => this.#changeFiles(writingSnapshot, () => stage.finish()),
+      abort: () => this.#changeFiles(writingSnapshot, () => stage.abort()),
     }
   }
 
@@ -223,9 +223,9 @@ export class Wal {
     const stage = await this.stageSnapshot(snapshot)
     try {
       for await (const chunk of chunks) await stage.write(chunk)
-      await stage.end()
+      await stage.finish()
     } catch (error) {
-      if (this.failure === undefined) await stage.abandon()
+      if (this.failure === undefined) await stage.abort()
       throw error
     }
     await this.#changeFiles(writingSnapshot, () => this.#snapshots.activate(snapshot))

@@ -2,12 +2,11 @@
  * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
  */
 import type Docker from 'dockerode'
+import type { ContainerFacts, ContainerHealth, ImageFacts } from '../../base/units/engine-facts.ts'
 import { EngineRefusal, JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
 import type {
   ContainerEvent,
-  ContainerFacts,
-  ContainerHealth,
   Containers,
   EngineInfo,
   ExecOptions,
@@ -17,12 +16,7 @@ import type {
   VolumeFacts,
 } from '../../ports/engine/containers.ts'
 import type { ResourceUsage } from '../../ports/usage.ts'
-import type {
-  DiskSpace,
-  ImageFacts,
-  PullOptions,
-  RegistryImage,
-} from '../../ports/engine/images.ts'
+import type { DiskSpace, PullOptions, RegistryImage } from '../../ports/engine/images.ts'
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { abortAfter, DockerConnection } from './connection.ts'
 import { configuresLogging, outputLimit } from '../engine/container-output.ts'

@@ -3,8 +3,8 @@
  * container's network, which takes about 80 ms. During that time Docker lists the container as running, and an
  * inspection blocks (`findings/docker-lists-a-dead-container-as-running.sh`).
  */
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import type Docker from 'dockerode'
-import type { ContainerFacts } from '../../ports/engine/containers.ts'
 
 /** An event of the engine. Docker 29 and later no longer send the older fields `id` and `status`. */
 export interface EngineEvent {

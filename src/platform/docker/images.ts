@@ -1,10 +1,11 @@
 /** The images of a Docker engine, and the disk space that they use. */
 import path from 'node:path'
 import type Docker from 'dockerode'
+import type { ImageFacts } from '../../base/units/engine-facts.ts'
 import { architectures } from '../../base/machines/architecture.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { dockerHub, registryOfImage } from '../../base/units/registry-name.ts'
-import type { DiskSpace, ImageFacts, Images, RegistryImage } from '../../ports/engine/images.ts'
+import type { DiskSpace, Images, RegistryImage } from '../../ports/engine/images.ts'
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { dockerHubKey } from './config.ts'
 import type { DockerConnection } from './connection.ts'

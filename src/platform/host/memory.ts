@@ -1,6 +1,6 @@
 /** Reads from the kernel how much memory a machine has left. */
 import path from 'node:path'
-import type { HostMemory } from '../../ports/host/host.ts'
+import type { HostMemory } from '../../base/machines/usage.ts'
 import { readKernelFile } from './kernel-files.ts'
 
 interface MemoryAmounts {

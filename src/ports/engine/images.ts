@@ -1,4 +1,5 @@
 /** The images of a container engine, and the disk that they are on. Part of `ports/Containers`. */
+import type { ImageFacts } from '../../base/units/engine-facts.ts'
 import type { Architecture } from '../../base/machines/architecture.ts'
 
 export interface Images {
@@ -60,16 +61,6 @@ export interface RegistryImage {
   readonly digest: string
   /** Those of Jangada's architectures for which the registry lists an image for Linux. May be empty. */
   readonly architectures: readonly Architecture[]
-}
-
-export interface ImageFacts {
-  readonly id: string
-  /** Each is `name:tag`, in the engine's format. Empty when all names have moved to other images. */
-  readonly names: readonly string[]
-  /** Includes the layers that the image shares with others. */
-  readonly sizeBytes: number
-  /** Some container uses the image, running or not, even if Jangada did not create that container. */
-  readonly isInUse: boolean
 }
 
 export interface DiskSpace {

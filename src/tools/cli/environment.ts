@@ -7,7 +7,7 @@ import type { ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { ResultFile } from '../../base/units/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { InspectConfig, LocalCheck } from '../../daemon/machine/inspect.ts'
-import type { JoinProgress } from '../../daemon/membership.ts'
+import type { JoinProgress, InitOutcome } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/response-schemas.ts'
 import type { ProjectFiles } from '../../ports/files/blobs.ts'
 import type { ConfigFiles } from '../../ports/files/config-files.ts'
@@ -105,7 +105,7 @@ export interface CliEnvironment {
   whenOutputCloses(action: 'exit' | 'interrupt'): void
   /** Runs the node until the signal aborts. */
   readonly up: (config: UpConfig) => Promise<void>
-  readonly init: (config: InitConfig) => Promise<NewCluster>
+  readonly init: (config: InitConfig) => Promise<InitOutcome>
   readonly join: (
     config: JoinConfig,
     progress: JoinProgress,
@@ -159,7 +159,7 @@ export interface OfflineAccess {
   readonly recover: (stateDirectory: string, logDirectory?: string) => Promise<RecoveryPlan>
 }
 
-export interface RestoredCluster extends NewCluster {
+export interface RestoredCluster extends InitOutcome {
   readonly from: RestorePlan['report']
   readonly notRestored: RestorePlan['notRestored']
 }
@@ -172,13 +172,6 @@ export interface NewFile {
 export interface CliFile {
   readonly bytes: number
   readonly chunks: AsyncIterable<Uint8Array>
-}
-
-export interface NewCluster {
-  readonly clusterId: string
-  readonly machineId: string
-  readonly address: string
-  readonly adminToken: string
 }
 
 export interface ImageBuildOptions {

@@ -2,6 +2,7 @@
 import { errorCodes, type JangadaError } from '../../base/errors.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type CommandOutput, filterOutput } from './output-filter.ts'
+import type { Problem } from '../../core/compose/values.ts'
 
 /** Prints the error, and returns the command's exit code. */
 export function reportError(
@@ -33,12 +34,6 @@ export function printError(
   }
   lines.push(`next: ${error.hint ?? errorCodes[error.code].remedy.replaceAll('`', '')}`)
   stderr(lines)
-}
-
-interface Problem {
-  readonly file: string
-  readonly line: number
-  readonly reason: string
 }
 
 /**

@@ -1,8 +1,8 @@
 import t from 'tap'
+import type { ImageFacts } from '../../../src/base/units/engine-facts.ts'
 import {
   chooseImagesToRemove,
   type ImageGcInput,
-  type EngineImage,
   removalsMax,
   unusedMsMin,
 } from '../../../src/core/image-gc/choose-images.ts'
@@ -10,7 +10,7 @@ import {
 const nowMs = 10 * unusedMsMin
 const bounds = { ceilingPercent: 85, floorPercent: 75 }
 
-const engineImage = (id: string, more: Partial<EngineImage> = {}): EngineImage => {
+const engineImage = (id: string, more: Partial<ImageFacts> = {}): ImageFacts => {
   return { id, names: [`app:${id}`], sizeBytes: 6, isInUse: false, ...more }
 }
 const pulledImage = (id: string, unusedMs: number, names = [`app:${id}`]) => {

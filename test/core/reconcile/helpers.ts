@@ -1,4 +1,5 @@
 /** A machine as `reconcile` sees it, with an engine that carries out every action immediately. */
+import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import type { Generation, UnitName } from '../../../src/base/ids.ts'
 import { engineNameOf, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
 import { recordImagePull, recordFailedStart } from '../../../src/core/reconcile/history.ts'
@@ -6,7 +7,6 @@ import { reconcile } from '../../../src/core/reconcile/reconcile.ts'
 import type {
   Action,
   DesiredUnit,
-  ObservedContainer,
   ReconcileResult,
   ReportedState,
   UnitHistory,
@@ -43,7 +43,7 @@ export class TestMachine {
   engineUp = true
   /** Incremented on each engine restart. Undefined simulates an engine with Docker's live-restore. */
   engineInstance: number | undefined
-  containers: ObservedContainer[] = []
+  containers: ContainerFacts[] = []
   readonly work = new Map<UnitName, Work>()
   history: ReadonlyMap<UnitName, UnitHistory> = new Map()
   reported: ReadonlyMap<UnitName, ReportedState> = new Map()
@@ -124,7 +124,7 @@ export class TestMachine {
   }
 
   /** Tags an exited container with the engine instance that reports the exit. */
-  #withReporter(container: ObservedContainer): ObservedContainer {
+  #withReporter(container: ContainerFacts): ContainerFacts {
     const isReported = container.state === 'exited' && this.engineInstance !== undefined
     return isReported ? { ...container, reportedBy: String(this.engineInstance) } : container
   }

@@ -58,7 +58,7 @@ t.test(
     await wal.append({ entries: entries(1, 5), hardState: newHardState(3, 7, 5) })
     const stage = await wal.stageSnapshot(snapshotAt(200, 2))
     await stage.write(utf8('state at 200'))
-    await stage.end()
+    await stage.finish()
     isSnapshotStaged = true
     const hardState = newHardState(4, 0, 200)
     const big = entries(201, 203, 3, 600)
@@ -92,7 +92,7 @@ t.test(
     const { wal } = await Wal.create(disk.mount(), identity, options())
     const stage = await wal.stageSnapshot(snapshotAt(100, 2))
     await stage.write(utf8('state at 100'))
-    await stage.end()
+    await stage.finish()
     await Promise.all([
       wal.append({ entries: entries(1, 2) }),
       wal.append({ entries: [], snapshot: snapshotAt(100, 2), hardState: newHardState(2, 0, 100) }),

@@ -196,7 +196,7 @@ t.test('a snapshot from another member replaces the whole log', async (t) => {
   for (const each of entries(1, 30, 1, 200)) await wal.append({ entries: [each] })
   const stage = await wal.stageSnapshot(snapshotAt(100, 4))
   await stage.write(utf8('state at 100'))
-  await stage.end()
+  await stage.finish()
   t.equal(wal.newestSnapshot, undefined, 'the snapshot is not used until Raft accepts it')
   await wal.append({
     entries: [],
@@ -220,7 +220,7 @@ t.test('a received snapshot that was never installed is removed', async (t) => {
   await wal.append({ entries: entries(1, 3) })
   const stage = await wal.stageSnapshot(snapshotAt(100, 4))
   await stage.write(utf8('state'))
-  await stage.end()
+  await stage.finish()
   disk.killProcess()
   const { restored } = await open(disk.mount())
   t.equal(restored.snapshot.index, 0)

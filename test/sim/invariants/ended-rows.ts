@@ -4,8 +4,8 @@
  *
  * This does not hold in tests that remove containers or let an engine hang, so `clusterInvariants` does not include it.
  */
+import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import { jobOf, ownerOf } from '../../../src/core/reconcile/labels.ts'
-import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'

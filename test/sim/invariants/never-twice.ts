@@ -2,9 +2,9 @@
  * A unit with `Fencing=stop` never has two running containers, on one machine or on two, whatever the fault.
  * This is checked whenever a container has started.
  */
+import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import { memoize } from '../../../src/base/collections/memoize.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
-import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 

@@ -8,10 +8,10 @@
  * - Another container on the machine runs the same unit.
  * - The machine is about to reboot for an upgrade, or to be switched off.
  */
+import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import { postStartSuffix, readLabels } from '../../../src/core/reconcile/labels.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import { placements, units } from '../../../src/core/records/keyspace.ts'
-import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'

@@ -118,15 +118,9 @@ function messageTypeOf(options: Options): MessageType | undefined {
   return messageTypeByCode.get(value[0] as number)
 }
 
-export interface PacketFields {
-  readonly op: 1 | 2
-  readonly xid: number
-  readonly flags: number
-  readonly ciaddr: Ipv4
-  readonly yiaddr: Ipv4
-  readonly siaddr: Ipv4
-  readonly giaddr: Ipv4
-  readonly chaddr: Uint8Array
+type Header = Omit<DhcpPacket, 'hops' | 'secs' | 'mac' | 'messageType' | 'options'>
+
+export interface PacketFields extends Header {
   /** ASCII, at most 63 characters. */
   readonly sname: string
   /** ASCII, at most 127 characters. */

@@ -1,7 +1,8 @@
 /** Finds the container of a unit on this machine, for requests from other machines and the API. */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
-import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
 
 export interface EngineContext {
   readonly clusterId: string

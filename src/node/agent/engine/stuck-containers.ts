@@ -3,11 +3,12 @@
  * busy or the disk has an error. The agent ignores such a container, so that its unit can start in a new one. Each
  * stuck container is reported once, and its removal is retried with exponential backoff.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
-import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'
 

@@ -3,9 +3,9 @@
  * leaves such containers behind when it restarts with another storage driver. The unit must not start again meanwhile,
  * because its new container would share ports and volumes with the old one.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
-import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import { StartNotAllowed } from '../fence.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'

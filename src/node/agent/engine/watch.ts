@@ -3,11 +3,12 @@
  * (re)connection, after each event and every ten seconds, because an engine does not report containers that
  * died while it was down.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { describeError } from '../../../base/errors.ts'
 import { postStartSuffix, unitContainerLabel } from '../../../core/reconcile/labels.ts'
 import { sleep, type Clock, untilTickMs } from '../../../ports/clock.ts'
-import type { ContainerFacts, Containers, EngineInfo } from '../../../ports/engine/containers.ts'
+import type { Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { ReconcileCause } from '../agent-metrics.ts'
 import { noLiveRestoreMessage } from '../../../core/conditions/engine-unsupported.ts'

@@ -3,12 +3,12 @@
  * when the usage of the engine's disk exceeds the ceiling, and ends when the usage has dropped to the floor. Both
  * thresholds are cluster settings. `core/image-gc` chooses the images, least recently used first.
  */
+import type { ContainerFacts, ImageFacts } from '../../../base/units/engine-facts.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import {
   chooseImagesToRemove,
   type ImageGcDecision,
-  type EngineImage,
   unusedMsMin,
   scarcerResource,
   usedPercent,
@@ -17,7 +17,7 @@ import {
 import { clusterSettings } from '../../../core/records/keyspace.ts'
 import { imageGcCeilingPercentMin, imageGcBounds } from '../../../core/records/settings.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
-import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Disk } from '../../../ports/files/disk.ts'
 import type { CopyImage, DiskSpace, Images } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -261,7 +261,7 @@ export class ImageGc {
   }
 
   /** Removes an image and resolves with the space on the disk after that. Rejects with JGD_ENGINE_DOWN. */
-  async #remove(image: EngineImage, diskBefore: DiskSpace, cleanup: Cleanup): Promise<DiskSpace> {
+  async #remove(image: ImageFacts, diskBefore: DiskSpace, cleanup: Cleanup): Promise<DiskSpace> {
     const { containers, clock, log, metrics } = this.#options
     try {
       await containers.removeImage(image.id, image.names)

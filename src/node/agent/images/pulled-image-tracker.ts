@@ -1,4 +1,5 @@
 /** Remembers, in memory and on disk, which images the agent pulled for units. */
+import type { ImageFacts } from '../../../base/units/engine-facts.ts'
 import { describeError } from '../../../base/errors.ts'
 import { normalizeImageName } from '../../../core/image-gc/image-names.ts'
 import {
@@ -15,7 +16,6 @@ import {
 import type { Clock } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Disk } from '../../../ports/files/disk.ts'
-import type { ImageFacts } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import { readPulledImages, writePulledImages } from './pulled-images-file.ts'
 

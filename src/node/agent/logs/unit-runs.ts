@@ -2,10 +2,11 @@
  * Gives `node/logs` the output of this machine's units. The sources are their containers, the saved output of previous
  * runs, and the journal (for host units).
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../../base/logs/output-lines.ts'
 import { jobOf, ownerOf } from '../../../core/reconcile/labels.ts'
-import type { ContainerFacts, Containers, LogOptions } from '../../../ports/engine/containers.ts'
+import type { Containers, LogOptions } from '../../../ports/engine/containers.ts'
 import type { HostUnits } from '../../../ports/host/host-units.ts'
 import { journalId, type LocalRuns, type Run } from '../../logs/runs.ts'
 import { engineDownError } from '../engine/find-container.ts'

@@ -3,6 +3,7 @@
  * images. A blob is an archive that the cluster stores under its SHA-256. A copy is a directory on this machine that
  * holds an unpacked blob.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { type BlobMount, blobOfImage, copyName, digestOfCopy } from '../../../base/units/blobs.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -11,7 +12,6 @@ import { isPrivilegedUnit } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { BlobDirectories, ImageArchives } from '../../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 import type { Images } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Blobs } from '../../blobs/blobs.ts'

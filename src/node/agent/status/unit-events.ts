@@ -2,6 +2,7 @@
  * Creates events about the units on this machine, for example when a health check fails, when a container
  * runs out of memory, or when an image cannot be pulled.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
   describeRunResult,
@@ -11,7 +12,6 @@ import {
 import type { HookFailure, UnitHistory } from '../../../core/reconcile/types.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'
 
 /**

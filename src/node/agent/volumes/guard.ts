@@ -7,6 +7,7 @@
  *
  * The engine also creates a missing host path. So the record of `UNIT:paths` notes each path that has existed.
  */
+import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import type { ContainerSpec, HostConfig } from '../../../base/units/container-spec.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
@@ -31,7 +32,7 @@ import { isWithin, writableDataPathsOf } from '../../../core/units/data-paths.ts
 import { tiedPathsOf } from '../../../core/units/sections/host-paths.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock, Timer } from '../../../ports/clock.ts'
-import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
+import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Volumes } from '../../../ports/engine/volumes.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'

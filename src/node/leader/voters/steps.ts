@@ -15,8 +15,8 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { formatAddress } from '../../wire/address-book.ts'
-import type { PeerConnections } from '../../wire/peer-connections.ts'
-import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { assertStillLeading } from '../context.ts'
+import type { ReachabilityOptions } from '../liveness/reachability.ts'
 
 /** The time that a machine has to create the log of a new member. An overloaded machine needs many seconds. */
 const prepareTimeoutMs = 120_000
@@ -34,11 +34,7 @@ const responseValidMs = 7500
 const transferWaitMs = 400
 const transferPollMs = 10
 
-export interface VotersOptions {
-  readonly context: ControllerContext
-  readonly leaderTerm: LeaderTerm
-  readonly connections: () => PeerConnections
-  readonly peerPort: number
+export interface VotersOptions extends ReachabilityOptions {
   /** The highest feature level of this machine's own binary. */
   readonly featureLevel: number
   /**

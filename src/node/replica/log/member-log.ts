@@ -1,5 +1,6 @@
 /** The interface between a member and its log. `node/wal` implements it. */
 import type { AppendEffect, SnapshotRef } from '../../../core/raft/types.ts'
+import type { SnapshotReceiver } from '../../wal/snapshots.ts'
 
 /** The part of Raft's `AppendEffect` that is written to disk. It omits the messages that are sent after the write. */
 export type LogAppend = Pick<
@@ -25,12 +26,4 @@ export interface MemberLog {
   /** Starts to receive a snapshot from another member. The snapshot may later be passed to `append`. */
   receiveSnapshot(snapshot: SnapshotRef): Promise<SnapshotReceiver>
   close(): Promise<void>
-}
-
-export interface SnapshotReceiver {
-  write(piece: Uint8Array): Promise<void>
-  /** Resolves when the snapshot is complete and durable. Rejects with JGD_WAL_DAMAGED. */
-  finish(): Promise<void>
-  /** Deletes the snapshot. This is allowed after `finish` too, until the snapshot is passed to `append`. */
-  abort(): Promise<void>
 }

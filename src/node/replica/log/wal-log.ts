@@ -2,7 +2,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import type { SnapshotRef } from '../../../core/raft/types.ts'
 import type { Wal } from '../../wal/wal.ts'
-import type { MemberLog, SnapshotReceiver } from './member-log.ts'
+import type { MemberLog } from './member-log.ts'
 
 export function walLog(wal: Wal): MemberLog {
   return {
@@ -21,14 +21,7 @@ export function walLog(wal: Wal): MemberLog {
     readSnapshot: (snapshot) => readPieces(wal, snapshot),
     // Old snapshots are released here too, because a member that keeps receiving snapshots may never write its own.
     onRestored: (snapshot) => wal.release(snapshot.index),
-    receiveSnapshot: async (snapshot): Promise<SnapshotReceiver> => {
-      const stage = await wal.stageSnapshot(snapshot)
-      return {
-        write: (piece) => stage.write(piece),
-        finish: () => stage.end(),
-        abort: () => stage.abandon(),
-      }
-    },
+    receiveSnapshot: (snapshot) => wal.stageSnapshot(snapshot),
     close: () => wal.close(),
   }
 }

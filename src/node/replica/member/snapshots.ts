@@ -21,7 +21,8 @@ import type { Store } from '../../../core/store/store.ts'
 import type { Log } from '../../../ports/log.ts'
 import { newerVersionHint, internalError, leavesLogIntact } from '../../wal/errors.ts'
 import { type FailureKind, failureOf } from '../errors.ts'
-import type { MemberLog, SnapshotReceiver } from '../log/member-log.ts'
+import type { MemberLog } from '../log/member-log.ts'
+import type { SnapshotReceiver } from '../../wal/snapshots.ts'
 
 /**
  * The minimum number of entries between snapshots. It does not apply once the entries take up `bytesBetweenSnapshots`.

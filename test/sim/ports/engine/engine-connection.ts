@@ -2,7 +2,8 @@
  * The connection of an agent's process to the engine of its machine. The engine executes each request even if
  * the process ends. A paused process receives the response when it resumes.
  */
-import type { ContainerFacts, Containers } from '../../../../src/ports/engine/containers.ts'
+import type { ContainerFacts } from '../../../../src/base/units/engine-facts.ts'
+import type { Containers } from '../../../../src/ports/engine/containers.ts'
 import type { SimulatedEngine } from './engine.ts'
 
 /** An agent's request to stop, signal or remove a running container. */

@@ -1,5 +1,6 @@
 /** A simulated engine's images, its registry, and the disk that holds the images. */
 import { hash } from 'node:crypto'
+import type { ImageFacts } from '../../../../src/base/units/engine-facts.ts'
 import {
   type Architecture,
   architectures as allArchitectures,
@@ -9,7 +10,7 @@ import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../../src/ports/clock.ts'
-import type { DiskSpace, ImageFacts, RegistryImage } from '../../../../src/ports/engine/images.ts'
+import type { DiskSpace, RegistryImage } from '../../../../src/ports/engine/images.ts'
 import { digestName } from '../../../../src/base/units/image-digests.ts'
 
 const mebibyte = 2 ** 20

@@ -2,14 +2,17 @@
  * The simulated container engine of one machine. It keeps running when the agent stops, and its containers
  * keep running when the engine stops, as with dockerd and live-restore.
  */
+import type {
+  ContainerFacts,
+  ContainerHealth,
+  ImageFacts,
+} from '../../../../src/base/units/engine-facts.ts'
 import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { EngineRefusal, isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
 import type { OutputLine } from '../../../../src/base/logs/output-lines.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type {
   ContainerEvent,
-  ContainerFacts,
-  ContainerHealth,
   Containers,
   EngineInfo,
   ExecOptions,
@@ -20,12 +23,7 @@ import type {
   VolumeFacts,
 } from '../../../../src/ports/engine/containers.ts'
 import type { ResourceUsage } from '../../../../src/ports/usage.ts'
-import type {
-  DiskSpace,
-  ImageFacts,
-  PullOptions,
-  RegistryImage,
-} from '../../../../src/ports/engine/images.ts'
+import type { DiskSpace, PullOptions, RegistryImage } from '../../../../src/ports/engine/images.ts'
 import { dataPathsOf } from '../../../../src/core/units/data-paths.ts'
 import { localVolumesOf } from '../../../../src/core/units/docker/volumes.ts'
 import type { Timer } from '../../../../src/ports/clock.ts'

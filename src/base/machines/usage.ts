@@ -1,0 +1,23 @@
+/** How much of its resources a machine uses. */
+
+export interface KernelResource {
+  /** `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process. */
+  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
+  readonly used: number
+  /** Above 0. */
+  readonly max: number
+}
+
+export interface HostMemory {
+  /**
+   * The memory of the machine. If the machine is itself a container, this may be the limit of the container.
+   */
+  readonly totalBytes: number
+  /** The memory that programs can get without swapping. Invariant: at most `totalBytes`. */
+  readonly availableBytes: number
+  /**
+   * The percentage of the last minute in which all non-idle processes were stalled waiting for memory.
+   * Undefined if the kernel has no pressure stall information.
+   */
+  readonly stalledPercent: number | undefined
+}
