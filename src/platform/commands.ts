@@ -1,10 +1,8 @@
 /** Runs other programs and waits until they exit. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
-import { createWriteStream } from 'node:fs'
 import { access, constants } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
-import { pipeline } from 'node:stream/promises'
 import { JangadaError } from '../base/errors.ts'
 import { watchForStall } from './time-limits.ts'
 
@@ -28,8 +26,6 @@ export interface ProgramOptions {
   readonly env?: Readonly<Record<string, string>>
   /** How long to wait after SIGTERM before sending SIGKILL. */
   readonly killAfterMs?: number
-  /** Standard output goes into this new file instead of into the result. */
-  readonly stdoutFile?: string
   /** How many characters to keep from the end of standard output. One MiB by default. */
   readonly stdoutCharactersMax?: number
   readonly input?: string
@@ -73,18 +69,11 @@ export async function runCommand(
   // exit code counts.
   child.stdin.on('error', () => undefined)
   child.stdin.end(options.input ?? '')
-  if (options.stdoutFile === undefined) {
-    child.stdout
-      .setEncoding('utf8')
-      .on(
-        'data',
-        (text: string) => (stdout = appendTail(stdout, text, options.stdoutCharactersMax)),
-      )
-    return await ended
-  }
-  const written = pipeline(child.stdout, createWriteStream(options.stdoutFile))
-  const [outcome] = await Promise.all([ended, written])
-  return outcome
+
+  child.stdout
+    .setEncoding('utf8')
+    .on('data', (text: string) => (stdout = appendTail(stdout, text, options.stdoutCharactersMax)))
+  return await ended
 }
 
 /** Resolves with the reason why the program failed, or undefined. Rejects when it cannot run or is aborted. */

@@ -84,21 +84,6 @@ const diagnosticsFor = (
 ): Diagnostics => new Diagnostics({ file, isNew, allowsShellSyntax })
 
 /**
- * Makes the instance `name` (`hello@3.service`) from the text of its template. Like `parseContainerUnit`, but fails
- * unless `name` is an instance.
- */
-export function instantiate(name: string, templateText: string): ContainerParseResult {
-  const parsed = parseUnitName(name)
-  if (parsed.ok && parsed.name.templateName === undefined) {
-    const reason = `${name} is not an instance of a template`
-    const problems = [{ file: name, line: 0, reason, code: 'JGD_UNIT_NAME' as const }]
-    return { ok: false, problems, warnings: [] }
-  }
-  const file = parsed.ok ? (parsed.name.templateName ?? name) : name
-  return parseContainerUnit(name, templateText, { file })
-}
-
-/**
  * Like `parseContainerUnit`, for a file that is already split into options (section, name, value), as in fleet's API.
  * Options without a line number get line 0.
  */

@@ -297,7 +297,6 @@ export const amountsSchema = namedSchema('Amounts', 'Memory and processors.', {
   memoryBytes: number(),
   cpus: number('CPU cores; may be a fraction.'),
 })
-export type Amounts = Shape<typeof amountsSchema>
 
 const diskSchema = namedSchema(
   'Disk',
@@ -870,4 +869,3 @@ export type VolumesResponse = Shape<typeof volumesResponseSchema>
 export const connectResponseSchema = namedSchema('ConnectResponse', 'The machine that answered.', {
   machine: machineIdField,
 })
-export type ConnectResponse = Shape<typeof connectResponseSchema>

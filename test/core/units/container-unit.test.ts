@@ -1,7 +1,6 @@
 import { readFileSync, readdirSync } from 'node:fs'
 import t from 'tap'
 import {
-  instantiate,
   parseContainerUnit,
   parseContainerOptions,
 } from '../../../src/core/units/container-unit.ts'
@@ -418,16 +417,15 @@ MachineOf=cache@%i.service`
     ok: true,
     spec: { kind: 'template', placement: { machineOf: ['cache@%i.service'] } },
   })
-  const third = instantiate('web@3.service', text)
+  const third = parseContainerUnit('web@3.service', text, { file: 'web@.service' })
   t.ok(third.ok)
   if (third.ok) {
     t.same(third.spec.placement.machineOf, ['cache@3.service'])
     t.match(containerOf(third.spec), { Hostname: '3', Cmd: ['echo', 'web@3.service'] })
   }
-  t.match(problemsOf(instantiate('web@x.service', text)), [
+  t.match(problemsOf(parseContainerUnit('web@x.service', text, { file: 'web@.service' })), [
     { file: 'web@.service', line: 2, reason: /^-p: 808x:80/ },
   ])
-  t.match(problemsOf(instantiate('web.service', text)), [{ code: 'JGD_UNIT_NAME' }])
   t.match(
     problemsOf(parseContainerUnit('web@.service', '[Service]\nExecStart=docker run --cidfile a b')),
     [{ reason: /--cidfile/ }],

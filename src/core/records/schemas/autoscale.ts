@@ -27,7 +27,6 @@ export const usageTargetSchema = Type.Object({
   /** `percent`: a percentage of what the unit file reserves. `absolute`: a number of processors or bytes. */
   unit: Type.Enum(['percent', 'absolute']),
 })
-export type UsageTarget = Type.Static<typeof usageTargetSchema>
 
 export const urlMetricSchema = Type.Object({
   /** The scheme, host and port of the URL. */

@@ -140,7 +140,6 @@ const copyReport = Type.Object({
   /** Why the last round has failed. */
   error: Type.Optional(text),
 })
-export type CopyReport = Type.Static<typeof copyReport>
 
 /** `/jangada/volume-stores/MACHINE`: what the machine holds and does. Only that machine writes it. */
 export const volumeStoreSchema = Type.Object({

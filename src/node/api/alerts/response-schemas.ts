@@ -74,4 +74,3 @@ export const receiverTestSchema = namedSchema(
     failure: nullable(string('Why the delivery failed, such as `HTTP 404`. Null if it succeeded.')),
   },
 )
-export type ReceiverTest = Shape<typeof receiverTestSchema>

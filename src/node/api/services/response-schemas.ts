@@ -92,7 +92,6 @@ const unitRevisionSchema = namedSchema('UnitRevision', 'A file that a unit has, 
     ),
   ),
 })
-export type UnitRevision = Shape<typeof unitRevisionSchema>
 
 export const unitRevisionsResponseSchema = namedSchema(
   'UnitRevisionsResponse',
