@@ -3,7 +3,7 @@
  * after membership changes.
  */
 import type { Index, MemberId, Term } from '../../src/base/ids.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { changeConfig, emptyConfig } from '../../src/core/raft/config.ts'
 import { describeConfig, describeProgress } from '../../src/core/raft/describe.ts'
 import { applyChanges } from '../../src/core/raft/membership.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { systemClock } from '../../src/platform/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 import { clockContract } from './clock.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
 import { simulatedCrypto } from '../sim/ports/crypto.ts'
 import { cryptoContract } from './crypto.ts'

@@ -1,7 +1,7 @@
 import { mkdtemp } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { directoryDisk } from '../../src/platform/files/disk.ts'
 import { SimulatedDisk } from '../sim/ports/disk/disk.ts'
 import { diskContract } from './disk.ts'

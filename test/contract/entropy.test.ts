@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { kernelEntropy } from '../../src/platform/crypto/entropy.ts'
 import { seededEntropy } from '../sim/ports/entropy.ts'
 import { entropyContract } from './entropy.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import type { Crypto } from '../../src/ports/crypto.ts'
 import type { KeyStatus } from '../../src/ports/network/streams.ts'
 import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { clusterId, machineId } from '../../src/base/ids.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { JangadaError } from '../../src/base/errors.ts'
 import { caCertificate } from '../../src/core/records/keyspace.ts'
 import type { CaCertificateRecord } from '../../src/core/records/schemas/trust.ts'

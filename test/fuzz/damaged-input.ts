@@ -1,6 +1,6 @@
 /** Sends damaged input to the code that reads it. The same seed always gives the same input. */
 import { toHex } from '../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { mutateSample } from './netboot.ts'
 import type { Receiver } from './receivers.ts'
 

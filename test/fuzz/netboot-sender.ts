@@ -4,7 +4,7 @@
  */
 import { createSocket } from 'node:dgram'
 import { setImmediate } from 'node:timers/promises'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { dhcpSamples, mutateSample, tftpSamples } from './netboot.ts'
 
 const [address = '127.0.0.1', count = '1000', seed = '1'] = process.argv.slice(2)

@@ -3,7 +3,7 @@
  */
 import t from 'tap'
 import { concat, fromHex, utf8 } from '../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { decide } from '../../src/core/netboot/dhcp/decide.ts'
 import { decodePacket } from '../../src/core/netboot/dhcp/packet.ts'
 import { isRelayed } from '../../src/core/netboot/dhcp/reply.ts'

@@ -1,6 +1,6 @@
 /** Valid DHCP and TFTP packets, and functions that damage them. */
 import { concat, utf8 } from '../../src/base/encoding/bytes.ts'
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import { biosRom, ip, ipxe, ovmf, ovmfHttp, request } from '../core/netboot/clients.ts'
 import { requestedIpOption, serverIdOption, udhcpc } from '../core/netboot/clients.ts'
 

@@ -4,7 +4,7 @@
  */
 import { timingSafeEqual } from 'node:crypto'
 import { fromHex, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import { decide } from '../../src/core/netboot/dhcp/decide.ts'
 import { option } from '../../src/core/netboot/dhcp/options.ts'
 import { encodeProbe, findOfferingServer } from '../../src/core/netboot/dhcp/probe.ts'

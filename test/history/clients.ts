@@ -4,7 +4,7 @@
  * history stays short enough for the checker.
  */
 import { setTimeout as pause } from 'node:timers/promises'
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import type { Operation } from './operation.ts'
 import { type Outcome, type Request, StoreClient } from './store-client.ts'
 

@@ -1,7 +1,7 @@
 /**
  * Generates histories to test the linearizability checker. Also contains a slow, simple reference checker.
  */
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import type { Operation } from './operation.ts'
 
 /**

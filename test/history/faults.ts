@@ -1,6 +1,6 @@
 /** Injects one fault at a time into a cluster of five machines, usually on the leader's machine. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import { nodeService } from '../../rack/cluster.ts'
 import type { Rack } from '../../rack/rack.ts'
 

@@ -3,7 +3,7 @@
  * histories.
  */
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import fc from '../support/fast-check.ts'
 import { randomLinearizableHistory, withStaleRead, isLinearizableByBruteForce } from './examples.ts'
 import { checkHistory } from './linearizable.ts'

@@ -1,6 +1,6 @@
 /** Records the client history of a real five-machine cluster while faults are injected. */
 import { setTimeout as pause } from 'node:timers/promises'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import { retryJangada, waitForStatus, votersOf } from '../../rack/demo/expected-state.ts'
 import type { Rack } from '../../rack/rack.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
 import { atNextTick, Sleeper, untilTickMs } from '../../src/ports/clock.ts'
+import { SeededRandom } from '../support/random.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 
 const limitMs = 10_000

@@ -1,6 +1,6 @@
 /** The parent of a new directory was not synced, so a power cut could remove the directory with all of its files. */
 import t from 'tap'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { rowBytesOf } from '../../src/core/metrics/frame.ts'
 import { History } from '../../src/core/metrics/history.ts'
 import { PreviousRuns } from '../../src/node/agent/logs/previous-runs.ts'

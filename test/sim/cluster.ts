@@ -4,7 +4,7 @@
  */
 import { toHex } from '../../src/base/encoding/bytes.ts'
 import { machineId, type MemberId } from '../../src/base/ids.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { clusterSettings, members } from '../../src/core/records/keyspace.ts'
 import { largestOdd } from '../../src/core/voters/view.ts'
 import type { ApiClient } from '../../src/node/api/route.ts'

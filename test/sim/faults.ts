@@ -1,5 +1,5 @@
 /** Injects one fault after another. The seed decides which, when and where. */
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import { rejoinAsNewMachine } from './faults/disk-faults.ts'
 import { type FaultKind, faultKinds, faults } from './faults/kinds.ts'
 import { FaultTools } from './faults/tools.ts'

@@ -1,5 +1,5 @@
 /** The size of a simulated cluster: its machines, its voters, and the sizes of its logs. */
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
 
 export const machinesMax = 50

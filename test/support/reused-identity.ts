@@ -3,7 +3,7 @@
  * the same name share their keys and certificates.
  */
 import { crc32 } from 'node:zlib'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from './random.ts'
 import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
 import type { Crypto } from '../../src/ports/crypto.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'

@@ -1,6 +1,6 @@
 /** Compares how systemd and our parser read unit files. */
 import { machineId } from '../../src/base/ids.ts'
-import { SeededRandom } from '../../src/base/random.ts'
+import { SeededRandom } from '../support/random.ts'
 import { containerFor } from '../../src/core/units/container.ts'
 import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import type { ContainerUnitSpec } from '../../src/core/units/types.ts'

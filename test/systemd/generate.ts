@@ -2,7 +2,7 @@
  * Generates unit files and environment files from a seed, with text that occurs in real files. `compare.ts`
  * lets both systemd and Jangada read them.
  */
-import type { SeededRandom } from '../../src/base/random.ts'
+import type { SeededRandom } from '../support/random.ts'
 
 export interface CommandCase {
   /** `case-7.service`, or an instance. */

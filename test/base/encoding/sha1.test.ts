@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import t from 'tap'
 import { toHex } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { sha1 } from '../../../src/base/encoding/sha1.ts'
 
 t.test('the digest matches node:crypto for every length up to several blocks', async (t) => {

@@ -2,7 +2,7 @@
  * The load generator. It runs as a separate process in the network namespace of a host that runs no store member.
  * Usage: `node generator.ts REQUEST`, where REQUEST is a `LoadRequest` as JSON. It prints a `LoadReport` as JSON.
  */
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { Connection, Operation } from './connection.ts'
 import { openGrpc } from './grpc-connection.ts'
 import { openHttp } from './http-connection.ts'

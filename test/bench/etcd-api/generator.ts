@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process'
 import { on } from 'node:events'
 import type { Socket } from 'node:net'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { Connection, Operation } from '../consensus/connection.ts'
 import { GrpcConnection, openGrpc } from '../consensus/grpc-connection.ts'
 import { load, type LoadResult } from '../consensus/load.ts'

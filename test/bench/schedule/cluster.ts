@@ -3,7 +3,7 @@
  * placement rule.
  */
 import { type MachineId, machineId, unitName } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { Needs } from '../../../src/base/units/resources.ts'
 import type {
   SchedulerMachine,

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { negotiateOptions } from '../../../src/core/netboot/tftp/options.ts'
 import { decodeTftp } from '../../../src/core/netboot/tftp/packet.ts'
 import { Transfer } from '../../../src/core/netboot/tftp/transfer.ts'

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { concat, fromUtf8, toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { negotiateOptions, allowedName } from '../../../src/core/netboot/tftp/options.ts'
 import { decodeTftp } from '../../../src/core/netboot/tftp/packet.ts'
 import type { ReadRequest } from '../../../src/core/netboot/tftp/packet.ts'

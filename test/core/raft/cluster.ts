@@ -5,7 +5,7 @@
 import { assert } from '../../../src/base/assert.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId, Term } from '../../../src/base/ids.ts'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import { configOfVoters } from '../../../src/core/raft/config.ts'
 import { emptyRestoredState } from '../../../src/core/raft/raft.ts'
 import type {

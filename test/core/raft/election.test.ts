@@ -1,6 +1,6 @@
 /** Elections, mostly cases in which other Raft implementations had bugs. */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { Cluster, restoredWithVoters } from './cluster.ts'
 import { logIndex, id, joint, MemberWithScriptedPeers, term, noCommit } from './scripted-peers.ts'
 

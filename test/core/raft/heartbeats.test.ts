@@ -1,6 +1,6 @@
 /** A leader sends no heartbeats to followers that answer its appends. */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { ProposalId } from '../../../src/core/raft/types.ts'
 import { Cluster } from './cluster.ts'
 import { id, MemberWithScriptedPeers, readId } from './scripted-peers.ts'

@@ -1,7 +1,7 @@
 /** Membership bugs that other Raft implementations had. Each title is the correct behaviour. */
 import t from 'tap'
 import type { Index } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { configOfVoters } from '../../../src/core/raft/config.ts'
 import type { ConfigEntry, MemberChange, ProposalId } from '../../../src/core/raft/types.ts'
 import { Cluster, restoredWithVoters } from './cluster.ts'

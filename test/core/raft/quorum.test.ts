@@ -5,7 +5,7 @@
  */
 import t from 'tap'
 import type { MemberId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { voterIds, jointIndex, jointVote } from '../../../src/core/raft/quorum.ts'
 
 const id = (value: number): MemberId => value as MemberId

@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import type { MemberId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { MemberChange, RaftConfig } from '../../../src/core/raft/types.ts'
 import { memberIds } from '../../../src/core/raft/config.ts'
 import { Cluster } from './cluster.ts'

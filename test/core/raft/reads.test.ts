@@ -1,7 +1,7 @@
 /** Regression tests for read bugs found in other Raft implementations. */
 import t from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { Cluster, restoredWithVoters } from './cluster.ts'
 import {
   logIndex,

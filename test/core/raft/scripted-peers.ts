@@ -1,7 +1,7 @@
 /** A test harness with one real Raft member. The test simulates all other members, message by message. */
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Index, MemberId, Term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type {
   Effect,
   Entry,

@@ -1,6 +1,6 @@
 /** A member can sleep until it has something to do, so an idle machine wakes up less often. */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { Cluster } from './cluster.ts'
 import { id } from './scripted-peers.ts'
 

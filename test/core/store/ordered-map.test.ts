@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { OrderedMap } from '../../../src/core/store/ordered-map.ts'
 import fc from '../../support/fast-check.ts'
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { previousCasMax } from '../../../src/base/previous-cas.ts'
 import type { CaCertificateRecord } from '../../../src/core/records/schemas/trust.ts'
 import { isRotating, issuerChain, rotatedRecord } from '../../../src/core/trust/ca.ts'

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { globMatches } from '../../../src/base/text/glob.ts'
 import { defaultPlacementRules } from '../../../src/base/units/placement-rules.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import {
   coversMachine,
   allowsUnit,

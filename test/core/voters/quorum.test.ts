@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { CommitTimes } from '../../../src/core/voters/commit-times.ts'
 import { describeQuorum, type QuorumMember } from '../../../src/core/voters/quorum.ts'
 import { majorityOf, toleratedFailures } from '../../../src/core/voters/view.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { clusterSettings } from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas/cluster.ts'
 import { bootOthersWhileAllowed } from '../../../src/daemon/boot/own-link.ts'

@@ -8,7 +8,7 @@
 import { createReadStream, mkdirSync, readFileSync } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { SlotVersion } from '../../../src/core/disk-boot/slot.ts'
 import type { FileStream } from '../../../src/node/blobs/stream-file.ts'
 import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'

@@ -6,7 +6,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { jangadaPath, nodeService, waitForNode } from '../../../rack/cluster.ts'
 import { containersOn, statusOf } from '../../../rack/demo/view.ts'

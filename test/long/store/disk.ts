@@ -8,7 +8,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { LoopDisk, restartInOwnMountNamespace } from '../../support/loop-disk.ts'
 import { MemberProcess } from '../../support/member-process.ts'
 

@@ -3,7 +3,7 @@
  * killed or restarted. Meanwhile a job runs, and then a service gets requests. No row and no request may fail.
  */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { jangadaPath } from '../../../rack/cluster.ts'
 import { containerStarts } from '../../../rack/demo/cluster-steps.ts'

@@ -5,7 +5,7 @@
  *     npm run test:long -- host-losses-simulated [--units 200] [--minutes 10] [--seed N]
  */
 import { parseArgs } from 'node:util'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { startCluster, eventMessages } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import {

@@ -6,7 +6,7 @@
  */
 import { parseArgs } from 'node:util'
 import { isJangadaError } from '../../../src/base/errors.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { hostNames, jangada, readyMachines } from '../../../rack/demo/expected-state.ts'
 import { containersOn, isRunning, statusOf } from '../../../rack/demo/view.ts'

@@ -2,7 +2,7 @@
  * One machine in simulated time: its agent, its engine, a store, and voters whose responses the test controls.
  */
 import { KnownMachines } from '../../../src/node/cluster-state/known-machines.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'

@@ -1,6 +1,6 @@
 /** An agent in the test's process, for the Docker engine of a rack's host. */
 import { KnownMachines } from '../../../src/node/cluster-state/known-machines.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { clusterId } from '../../../src/base/ids.ts'
 import { unknownSecretError } from '../../../src/core/trust/secret-access.ts'
 import { Agent } from '../../../src/node/agent/agent.ts'

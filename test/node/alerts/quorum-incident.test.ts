@@ -1,7 +1,7 @@
 /** Tests the file in which a voter records the most recent loss of quorum, including on a full disk. */
 import t from 'tap'
 import { clusterId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { quorumLost, quorumLostOn } from '../../../src/core/alerts/cluster-rules.ts'
 import { alertOf } from '../../../src/core/alerts/evaluate.ts'
 import { type Incident, IncidentFile } from '../../../src/node/alerts/quorum-incident.ts'

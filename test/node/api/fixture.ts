@@ -5,7 +5,7 @@
 import { Readable } from 'node:stream'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId, type MachineId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'

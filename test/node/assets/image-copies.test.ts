@@ -2,7 +2,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { keepUnusedMs } from '../../../src/core/netboot/boot-files.ts'
 import { systemImages } from '../../../src/core/records/keyspace.ts'
 import type { Transaction } from '../../../src/core/store/types.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { type AuditEntry, auditEntriesMax } from '../../../src/node/audit/audit-entry.ts'
 import { AuditLog } from '../../../src/node/audit/audit-log.ts'
 import { RotatedLines } from '../../../src/node/audit/rotated-lines.ts'

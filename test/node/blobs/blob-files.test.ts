@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { BlobFiles } from '../../../src/node/blobs/blob-files.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'

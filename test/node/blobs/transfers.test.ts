@@ -1,7 +1,7 @@
 import { buffer, text as readText } from 'node:stream/consumers'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { bytesPerSecondMax } from '../../../src/node/blobs/limits.ts'
 import { Transfers } from '../../../src/node/blobs/transfers.ts'
 import { type FileKind, fileKinds } from '../../../src/node/blobs/worker-access.ts'

@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import type { Test } from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { decide } from '../../../src/core/netboot/dhcp/decide.ts'
 import type { DhcpSetting } from '../../../src/core/netboot/subnet-settings.ts'
 import { formatIpv4 } from '../../../src/base/network/ipv4.ts'

@@ -4,7 +4,7 @@
  */
 import { createSocket } from 'node:dgram'
 import type { Socket } from 'node:dgram'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 
 const [server = '', percent = '5', seed = '1'] = process.argv.slice(2)
 const random = new SeededRandom(Number(seed))

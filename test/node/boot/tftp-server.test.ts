@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap'
 import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import {
   openTftpServer,
   transfersMax,

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { units } from '../../../src/core/records/keyspace.ts'
 import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import { readClusterWithFiles } from '../../../src/node/cluster-state/cluster-records.ts'

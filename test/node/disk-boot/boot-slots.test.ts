@@ -1,6 +1,6 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { encodeBootState, parseBootState } from '../../../src/core/disk-boot/boot-state.ts'
 import { slotConfig, type SlotVersion } from '../../../src/core/disk-boot/slot.ts'
 import type { FileStream } from '../../../src/node/blobs/stream-file.ts'

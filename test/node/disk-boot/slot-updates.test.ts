@@ -6,7 +6,7 @@ import {
   imageIdentityOf,
   matchesImage,
 } from '../../../src/base/machines/image-manifest.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import {
   type BootState,
   encodeBootState,

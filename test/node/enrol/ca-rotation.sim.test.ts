@@ -3,7 +3,7 @@ import t from 'tap'
 
 import type { CaResponse, CaRotated } from '../../../src/node/api/response-schemas.ts'
 
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { issueCertificate } from '../../../src/node/enrol/issue.ts'
 import type { StreamError } from '../../../src/ports/network/streams.ts'
 import { SimulatedClock } from '../../sim/ports/clock.ts'

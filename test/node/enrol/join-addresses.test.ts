@@ -1,7 +1,7 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { joinWithNonce } from '../../../src/node/enrol/join.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { simulatedCrypto } from '../../sim/ports/crypto.ts'

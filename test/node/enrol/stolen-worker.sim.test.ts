@@ -3,7 +3,7 @@
  * that the attacker sends with the worker's certificate.
  */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'

@@ -1,7 +1,7 @@
 /** Certificates from a simulated CA: orders and their back-off across elections, renewals, and who gets the keys. */
 import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { acmeOrders, caCertificate, certificates } from '../../../src/core/records/keyspace.ts'
 import type { CertificateList } from '../../../src/node/api/certificates/certificates.ts'
 import { ProxyCertificates } from '../../../src/node/certificates/proxy-certificates.ts'

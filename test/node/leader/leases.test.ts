@@ -3,7 +3,7 @@
  */
 import t from 'tap'
 import { index, term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { LeaseDeadlines } from '../../../src/core/store/lease-deadlines.ts'
 import { Store } from '../../../src/core/store/store.ts'
 import type { Command } from '../../../src/core/store/types.ts'

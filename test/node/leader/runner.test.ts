@@ -1,6 +1,6 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { Runner, type RunnerOptions } from '../../../src/node/leader/runner.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { type Frame, rowBytesOf } from '../../../src/core/metrics/frame.ts'
 import { History } from '../../../src/core/metrics/history.ts'
 import { HistoryFiles } from '../../../src/node/metrics/history-files.ts'

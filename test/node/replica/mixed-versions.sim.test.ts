@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import type { MemberId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { configOf, settingsOf } from '../../sim/helpers/cluster-helpers.ts'
 import { runSeed } from '../../sim/simulation.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { Heartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 import {
   HeartbeatDecoder,

@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { memberId, noMember } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { StoppedMemberClaim, claimMs } from '../../../src/node/replica/stopped-member-claim.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 

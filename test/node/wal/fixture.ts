@@ -1,6 +1,6 @@
 /** The log of a member on a simulated disk, and shorthand constructors for its records. */
 import { clusterId, index, memberId, type Index, term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { JangadaError } from '../../../src/base/errors.ts'
 import type { Entry, HardState, SnapshotRef } from '../../../src/core/raft/types.ts'
 import type { WalIdentity } from '../../../src/node/wal/identity.ts'

@@ -3,7 +3,7 @@ import type { KeyStatus, StreamHandlers } from '../../../src/ports/network/strea
 import { concat, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { memberId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { AddressBook } from '../../../src/node/wire/address-book.ts'
 import { CallStream, type CallMethods, streamingWindow } from '../../../src/node/wire/calls.ts'
 import { PeerConnections } from '../../../src/node/wire/peer-connections.ts'

@@ -1,7 +1,7 @@
 /** The peer listener checks that a machine connects only under the Raft member id that is assigned to it. */
 import t from 'tap'
 import { type MemberId, memberId } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { AddressBook } from '../../../src/node/wire/address-book.ts'
 import { PeerConnections } from '../../../src/node/wire/peer-connections.ts'
 import type { HandshakeResult } from '../../../src/node/wire/handshake.ts'

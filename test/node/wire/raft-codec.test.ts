@@ -1,7 +1,7 @@
 import t from 'tap'
 import { index, memberId, term } from '../../../src/base/ids.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { ReadId, Session } from '../../../src/core/raft/types.ts'
 import {
   decodeRaftMessage,

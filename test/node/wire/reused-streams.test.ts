@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { ReusedStreams, type TransferStream } from '../../../src/node/wire/reused-streams.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { assert } from '../../../src/base/assert.ts'
 import { clusterId, generation, machineId, unitName } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { Attachments } from '../../../src/node/agent/exec/attachments.ts'
 import { Starts } from '../../../src/node/agent/starts/starts.ts'

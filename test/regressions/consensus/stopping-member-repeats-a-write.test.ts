@@ -1,6 +1,6 @@
 import t from 'tap'
 import { index, term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { shuttingDownError } from '../../../src/node/replica/errors.ts'
 import { Proposals } from '../../../src/node/replica/member/proposals.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { clusterId, index, memberId, term } from '../../../src/base/ids.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { createFirstMember, LocalReplica } from '../../../src/node/replica/local-replica.ts'
 import { Wal } from '../../../src/node/wal/wal.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'

@@ -4,7 +4,7 @@
  */
 import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type { StoreAccess } from '../../../src/node/replica/store-access.ts'
 import type { SimulatedProcess } from '../process.ts'
 import type { SimulatedCluster } from '../cluster.ts'

@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type { LeaseId } from '../../../src/core/store/types.ts'
 import type { StoreAccess } from '../../../src/node/replica/store-access.ts'
 import type { SimulatedCluster } from '../cluster.ts'

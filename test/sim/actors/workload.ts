@@ -2,7 +2,7 @@
  * Commands that users run through any node's API: they submit, start, stop, edit and destroy units, and
  * rotate the CA.
  */
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import { callApi } from '../../support/call-api.ts'
 import { editedFile, instances, type UnitFile, unitFiles } from './unit-files.ts'
 import type { SimulatedCluster } from '../cluster.ts'

@@ -1,7 +1,7 @@
 /**
  * The tools that every fault uses: the cluster, random numbers, and a way to end the fault later.
  */
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import type { MemberRiskLimit } from '../member-risk-limit.ts'
 import type { SimulatedCluster } from '../cluster.ts'

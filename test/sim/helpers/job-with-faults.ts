@@ -3,7 +3,7 @@
  * crash, are cut off, are drained, and come back.
  */
 import { assert } from '../../../src/base/assert.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { machines as machineRecords } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { unchanged } from '../../../src/node/cluster-state/record-access.ts'

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../src/base/assert.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import type { OperationRequest } from '../../../src/core/volumes/begin.ts'
 import { holdsVolumes, isCommitted } from '../../../src/core/volumes/next-step.ts'
 import type { StoreContext } from '../../../src/node/cluster-state/record-access.ts'

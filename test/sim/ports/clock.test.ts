@@ -1,6 +1,6 @@
 /** Tests of the guarantees of virtual time. */
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from './clock.ts'
 

@@ -4,7 +4,7 @@
  * all promises that an event resolves are handled before the next event runs.
  */
 import { assert } from '../../../src/base/assert.ts'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type { Clock, Timer } from '../../../src/ports/clock.ts'
 
 /** An event in the queue, and the timer that cancels it. */

@@ -7,7 +7,7 @@ import { createCipheriv, createHmac, hash } from 'node:crypto'
 import { bytesEqual, concat, fromUtf8, toHex, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { assert } from '../../../src/base/assert.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type {
   CertificateAuthority,
   CertificateClaims,

@@ -1,5 +1,5 @@
 /** Implements `ports/Entropy` with the seed, so that every run of a seed has the same keys and nonces. */
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import type { Entropy } from '../../../src/ports/entropy.ts'
 
 export function seededEntropy(random: SeededRandom): Entropy {

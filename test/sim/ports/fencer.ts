@@ -3,7 +3,7 @@
  * deadline. It uses the state machine of the real fencer (`core/liveness/fencer.ts`). It keeps running when the agent's
  * process ends, and can kill containers while the engine is down.
  */
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import { FencerState } from '../../../src/core/liveness/fencer.ts'
 import type { Clock, Timer } from '../../../src/ports/clock.ts'
 import type { Fencer } from '../../../src/ports/host/fencer.ts'

@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import type { SeededRandom } from '../../../src/base/random.ts'
+import type { SeededRandom } from '../../support/random.ts'
 import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { ServiceRow } from '../../../src/node/api/services/response-schemas.ts'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { globMatches } from '../../../../src/base/text/glob.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { firstMatch, PatternIndex } from '../../../../src/core/placement/index/patterns.ts'
 
 const random = new SeededRandom(1)

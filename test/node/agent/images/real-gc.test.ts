@@ -1,7 +1,7 @@
 /** Image garbage collection on a real Docker engine, which keeps its images on this computer's disk. */
 import Docker from 'dockerode'
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { machineId } from '../../../../src/base/ids.ts'
 import { clusterSettings } from '../../../../src/core/records/keyspace.ts'
 import { ImageGc } from '../../../../src/node/agent/images/gc.ts'

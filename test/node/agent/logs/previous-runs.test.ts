@@ -1,7 +1,7 @@
 /** `jangada logs --previous`: the output of a unit before its last restart. */
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { PreviousRuns } from '../../../../src/node/agent/logs/previous-runs.ts'
 import { systemClock } from '../../../../src/platform/clock.ts'
 import { replaceFile } from '../../../../src/ports/files/disk.ts'

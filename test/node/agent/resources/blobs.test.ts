@@ -1,6 +1,6 @@
 import t from 'tap'
 import type { ContainerFacts } from '../../../../src/base/units/engine-facts.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import type { ContainerUnitSpec } from '../../../../src/core/units/types.ts'
 import { UnitBlobs } from '../../../../src/node/agent/resources/blobs.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { MachineConditions } from '../../../../src/node/agent/status/machine-conditions.ts'
 import { sleep } from '../../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { sameJson } from '../../../../src/base/encoding/same-json.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { Operation } from '../../../../src/core/store/types.ts'

@@ -1,7 +1,7 @@
 /** The progress notifications and the limits of v3 watches, in simulated time. */
 import t, { type Test } from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { EtcdAccess } from '../../../../src/node/api/etcd/access.ts'
 import { V3Node } from '../../../../src/node/api/etcd/v3/call.ts'
 import { jsonCodec } from '../../../../src/node/api/etcd/v3/codecs.ts'

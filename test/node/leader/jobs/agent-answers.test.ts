@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { AgentAnswers } from '../../../../src/node/leader/jobs/agent-answers.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { logTo } from '../../../sim/ports/logs-and-metrics.ts'

@@ -3,7 +3,7 @@
  * to be read.
  */
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { StallWatch } from '../../../../src/node/leader/liveness/stall-watch.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 

@@ -1,7 +1,7 @@
 /** A vote or an acknowledgement is sent only after the disk has stored it. */
 import t from 'tap'
 import { memberId, type Index, type MemberId, type Term } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { configOfVoters } from '../../../../src/core/raft/config.ts'
 import type { Message, Session } from '../../../../src/core/raft/types.ts'
 import { Store } from '../../../../src/core/store/store.ts'

@@ -8,7 +8,7 @@ import {
   chooseSuccessor,
 } from '../../../../src/node/replica/member/leadership-transfer.ts'
 import type { Leadership } from '../../../../src/node/replica/member/options.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { logTo } from '../../../sim/ports/logs-and-metrics.ts'
 

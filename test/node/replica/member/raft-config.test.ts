@@ -1,7 +1,7 @@
 /** Raft with the options that Jangada uses. */
 import t from 'tap'
 import { memberId } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { raftConfig } from '../../../../src/node/replica/member/raft-config.ts'
 import { Cluster } from '../../../core/raft/cluster.ts'
 

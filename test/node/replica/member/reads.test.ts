@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { index } from '../../../../src/base/ids.ts'
 import type { ReadId } from '../../../../src/core/raft/types.ts'
 import { Reads, type ReadStart } from '../../../../src/node/replica/member/reads.ts'

@@ -4,7 +4,7 @@
 import { Packr } from 'msgpackr/pack'
 import t from 'tap'
 import { memberId } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { encodeCommand } from '../../../../src/core/store/command-codec.ts'
 import type { Operation } from '../../../../src/core/store/types.ts'
 import { maxKeyLength, maxOperationsPerTransaction } from '../../../../src/core/store/types.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { FreshnessCheck, upToDateMs } from '../../../../src/node/replica/store/freshness-check.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 

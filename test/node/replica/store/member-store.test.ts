@@ -1,6 +1,6 @@
 import t from 'tap'
 import { type MemberId, memberId, noMember, type Term } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { Store } from '../../../../src/core/store/store.ts'
 import type { Member } from '../../../../src/node/replica/member/member.ts'
 import type { Leadership } from '../../../../src/node/replica/member/options.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { maxLeases } from '../../../../src/core/store/quota.ts'
 import { QuotaGate } from '../../../../src/node/replica/store/quota-gate.ts'
 import { grant, TestStore, put, revoke, transaction } from '../../../core/store/fixture.ts'

@@ -1,7 +1,7 @@
 /** A range request that scans many keys does so in parts, and lets other work run between them. */
 import t from 'tap'
 import { revision } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import type { RangeRequest } from '../../../../src/core/store/types.ts'
 import { maxKeysExamined } from '../../../../src/core/store/types.ts'
 import type { Member } from '../../../../src/node/replica/member/member.ts'

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { RecentCopy } from '../../../../src/node/replica/store/recent-copy.ts'
 import type { StoreAccess } from '../../../../src/node/replica/store-access.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'

@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../../src/base/ids.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import type {
   EndedInstances,
   InstanceReport,

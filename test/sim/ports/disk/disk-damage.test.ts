@@ -3,7 +3,7 @@
  */
 import t from 'tap'
 import { isJangadaError } from '../../../../src/base/errors.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import {
   entries,
   newHardState,

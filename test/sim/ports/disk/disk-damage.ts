@@ -6,7 +6,7 @@
  * reader cannot tell it from a write that never reached the disk.
  */
 import { concat } from '../../../../src/base/encoding/bytes.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import { readFrame } from '../../../../src/node/wal/frame.ts'
 import { sequenceOf, walPaths } from '../../../../src/node/wal/paths.ts'
 import { firstFrameOffset } from '../../../../src/node/wal/segment.ts'

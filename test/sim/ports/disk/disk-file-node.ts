@@ -2,7 +2,7 @@
  * A simulated file: the content that processes see, the content on the disk, and the writes that are not
  * synced yet.
  */
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import type { DiskFaultCounts } from './disk.ts'
 
 /**

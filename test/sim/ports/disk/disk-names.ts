@@ -2,7 +2,7 @@
  * Simulated directories: the entries that processes see, the entries that are durable on disk, and the journal of
  * changes that are not durable yet.
  */
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import { DiskError } from '../../../../src/ports/files/disk.ts'
 import type { FileNode } from './disk-file-node.ts'
 import type { DiskFaultCounts } from './disk.ts'

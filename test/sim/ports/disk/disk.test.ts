@@ -1,7 +1,7 @@
 /** The simulated disk must be able to lose any data that the `Disk` interface does not guarantee to be durable. */
 import t from 'tap'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import type { Disk } from '../../../../src/ports/files/disk.ts'
 import { SimulatedTime, settlePromises } from '../clock.ts'
 import { SimulatedDisk } from './disk.ts'

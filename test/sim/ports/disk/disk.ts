@@ -5,7 +5,7 @@
  */
 import { assert } from '../../../../src/base/assert.ts'
 import { pooledBytes } from '../../../../src/base/encoding/bytes.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import { DiskError } from '../../../../src/ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../../../src/ports/files/disk.ts'
 import { FileNode, zeros } from './disk-file-node.ts'

@@ -7,7 +7,7 @@ import {
 } from '../../../../src/base/machines/architecture.ts'
 import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../../src/ports/clock.ts'
 import type { DiskSpace, RegistryImage } from '../../../../src/ports/engine/images.ts'

@@ -10,7 +10,7 @@ import type {
 import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { EngineRefusal, isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
 import type { OutputLine } from '../../../../src/base/logs/output-lines.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import type {
   ContainerEvent,
   Containers,

@@ -5,7 +5,7 @@
 import { assert } from '../../../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import type {
   Bytes,

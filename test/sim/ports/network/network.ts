@@ -5,7 +5,7 @@
  * when a path works again.
  */
 import { assert } from '../../../../src/base/assert.ts'
-import type { SeededRandom } from '../../../../src/base/random.ts'
+import type { SeededRandom } from '../../../support/random.ts'
 import type { SimulatedTime } from '../clock.ts'
 
 export interface PathQuality {

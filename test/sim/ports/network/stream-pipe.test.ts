@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { encodeFrame } from '../../../../src/node/wire/frames.ts'
 import { frameKind } from '../../../../src/node/wire/kinds.ts'
 import { SimulatedTime } from '../clock.ts'

@@ -1,7 +1,7 @@
 /** Faults of simulated connections, and what the peers notice. */
 import t from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import type { Stream, StreamHandlers } from '../../../../src/ports/network/streams.ts'
 import { makeTestCluster } from '../../../platform/crypto/test-identities.ts'
 import { SimulatedClock, SimulatedTime } from '../clock.ts'

@@ -1,8 +1,8 @@
 /**
- * A seeded random generator (xoshiro128**, Blackman and Vigna 2018) for the simulation, jitter and tests.
+ * A seeded random generator (xoshiro128**, Blackman and Vigna 2018) for the simulation and tests.
  * Never use it for keys, tokens or nonces: `ports/Entropy` provides those.
  */
-import { assert } from './assert.ts'
+import { assert } from '../../src/base/assert.ts'
 
 export class SeededRandom {
   #a: number
