@@ -675,7 +675,6 @@ export class SimulatedProcess {
         cpus: 2,
         memoryBytes: 4 * 2 ** 30,
         kernel: 'simulated',
-        cgroupVersion: 2,
       }),
       ...resourceChecks,
       // Every machine uses half a processor and one gibibyte.

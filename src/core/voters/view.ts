@@ -94,10 +94,6 @@ export const standbysMax = 2
 /** The number of votes in a majority. */
 export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1
 
-/** The number of voters that may fail while the others still have a majority. */
-export const toleratedFailures = (voters: number): number =>
-  voters === 0 ? 0 : voters - majorityOf(voters)
-
 /**
  * The number of voters for `n` machines. It is odd, because an even number does not help: four voters
  * tolerate one failure, as three do.

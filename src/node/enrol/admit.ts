@@ -2,7 +2,6 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
-import type { EventKind } from '../../core/records/event-kinds.ts'
 import { admissions, clusterSettings, machines } from '../../core/records/keyspace.ts'
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { DiskPermission } from '../../core/records/schemas/machine.ts'
@@ -92,10 +91,15 @@ export function admit(
     // `diskPermission` already includes whatever is kept from the previous permission.
     const { diskPermission: _, ...withoutDisk } = found.value
     const value = approve(withoutDisk, policy, ceiling, nowMs, diskPermission)
-    const approved = toAdmissionUpdate(context, found, value, {
+    const message = `${value.name} was approved`
+    const event = putEvent(context, {
       kind: 'machine.approved',
-      message: `${value.name} was approved`,
+      severity: 'info',
+      message,
+      machine: machineId,
     })
+    const then = [admissions.put(value, machineId), event]
+    const approved = { value, compare: [unchanged(found.key, found)], then }
     return value.state === 'joined' ? withRoleCeiling(store, value, approved) : approved
   })
 }
@@ -187,68 +191,10 @@ async function withRoleCeiling(
   }
 }
 
-/**
- * Refuses a machine until an operator approves it. If the machine is already admitted and a new key is waiting for
- * approval under its id, only the new key is refused, and the machine stays admitted.
- */
-export function refuseMachine(
-  context: OperatorContext,
-  machineId: MachineId,
-): Promise<AdmissionRecord> {
-  const { store } = context
-  return decideAndCommit(store, async () => {
-    const found = await requireAdmission(store, machineId)
-    const { newKeyRequest, ...rest } = found.value
-    const decidedMs = context.clock.wallMs()
-    const value: AdmissionRecord =
-      newKeyRequest === undefined ? { ...rest, state: 'refused', decidedMs } : rest
-    return toAdmissionUpdate(context, found, value, {
-      kind: 'machine.refused',
-      message: `${found.value.name} was refused`,
-    })
-  })
-}
-
-/**
- * Deletes the admission of a machine: from then on its key gives no access. Other components see the deletion
- * and clean up the machine's placements and its record. Idempotent.
- */
-export async function revoke(context: OperatorContext, machineId: MachineId): Promise<void> {
-  const then = [
-    { kind: 'delete', key: admissions.key(machineId) } as const,
-    putEvent(context, {
-      kind: 'machine.revoked',
-      severity: 'warning',
-      message: `the key of machine ${machineId} was revoked`,
-      machine: machineId,
-    }),
-  ]
-  await context.store.transact({ compare: [], then, otherwise: [] })
-}
-
-type FoundAdmission = Awaited<ReturnType<typeof requireAdmission>>
-
 async function requireAdmission(store: RecordStore, machineId: MachineId) {
   const found = await readRecord(store, admissions, machineId)
   if (found !== undefined) return found
   throw new JangadaError('JGD_NOT_FOUND', `machine ${machineId} has not asked for admission`, {
     hint: 'to list the machines that wait: jangada machines --pending',
   })
-}
-
-function toAdmissionUpdate(
-  context: OperatorContext,
-  found: FoundAdmission,
-  value: AdmissionRecord,
-  event: { readonly kind: EventKind; readonly message: string },
-): Decision<AdmissionRecord> {
-  const { machineId } = found.value
-  return {
-    value,
-    compare: [unchanged(found.key, found)],
-    then: [
-      admissions.put(value, machineId),
-      putEvent(context, { ...event, severity: 'info', machine: machineId }),
-    ],
-  }
 }

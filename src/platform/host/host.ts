@@ -10,7 +10,6 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
-import { fileExists } from '../files/file-tree.ts'
 import { networkInterfaces } from '../network/interfaces.ts'
 import { readDevices } from './devices.ts'
 import {
@@ -153,6 +152,5 @@ export async function readHostFacts(root: string): Promise<HostFacts> {
     cpus: os.availableParallelism(),
     memoryBytes: os.totalmem(),
     kernel: (await firstLine(at('proc/sys/kernel/osrelease'))) ?? os.release(),
-    cgroupVersion: (await fileExists(at('sys/fs/cgroup/cgroup.controllers'))) ? 2 : 1,
   }
 }

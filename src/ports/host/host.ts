@@ -62,5 +62,4 @@ export interface HostFacts {
   readonly cpus: number
   readonly memoryBytes: number
   readonly kernel: string
-  readonly cgroupVersion: 1 | 2
 }

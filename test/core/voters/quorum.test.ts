@@ -29,7 +29,6 @@ for (const row of table) {
     `${row.voters} voters: quorum is ${row.majority}, ${row.toleratedFailures} may be lost`,
     (t) => {
       t.equal(majorityOf(row.voters), row.majority)
-      t.equal(toleratedFailures(row.voters), row.toleratedFailures)
       for (let lost = 0; lost <= row.voters; lost += 1) {
         const voters = Array.from({ length: row.voters }, (_, at) =>
           member(`n${at + 1}`, { isReachable: at >= lost }),

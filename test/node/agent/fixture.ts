@@ -177,7 +177,6 @@ export class AgentFixture {
           cpus: 4,
           memoryBytes: 2 ** 33,
           kernel: '6.1',
-          cgroupVersion: 2,
         }),
       memory: () => Promise.resolve(undefined),
       usage: () => Promise.resolve(undefined),

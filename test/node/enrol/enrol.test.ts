@@ -10,13 +10,7 @@ import type { ProfileRecord } from '../../../src/core/records/schemas/boot.ts'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { putCloudConfig } from '../../../src/node/enrol/cloud-configs.ts'
-import {
-  admit,
-  type AdmitOptions,
-  pendingMachines,
-  refuseMachine,
-  revoke,
-} from '../../../src/node/enrol/admit.ts'
+import { admit, type AdmitOptions, pendingMachines } from '../../../src/node/enrol/admit.ts'
 import type { EnrolContext } from '../../../src/node/enrol/context.ts'
 import { enrol } from '../../../src/node/enrol/enrol.ts'
 import { createCluster } from '../../../src/node/enrol/init.ts'
@@ -42,6 +36,8 @@ import {
   nonceFor,
   recordMachine,
   type Cluster,
+  revoke,
+  refuseMachine,
 } from './fixture.ts'
 
 const hourMs = 3_600_000
@@ -638,7 +634,7 @@ t.test('two machines with the same UUID get different ids', async (t) => {
   t.equal(second.files.machineId, '6a616e676164616d6163525400999999')
 })
 
-t.test('an operator can refuse a machine, and admits it only with the expected key', async (t) => {
+t.test('a refused machine cannot join, and is admitted only with the expected key', async (t) => {
   const cluster = await makeCluster(t)
   const facts = factsOf(8)
   const nonce = await nonceFor(cluster, facts)

@@ -28,6 +28,7 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { reusedIdentity } from '../../support/reused-identity.ts'
 import { localStore, type LocalAccess } from '../boot/local-store.ts'
+import { readRecord } from '../../../src/node/cluster-state/record-access.ts'
 
 export const silent: Log = {
   debug: () => undefined,
@@ -225,4 +226,16 @@ export async function recordMachine(
   }
   const then = [keyspace.machines.put(record, id)]
   await cluster.access.transact({ compare: [], then, otherwise: [] })
+}
+
+/** Deletes the admission of a machine, as its removal does. */
+export async function revoke({ store }: EnrolContext, id: MachineId): Promise<void> {
+  const then = [{ kind: 'delete', key: keyspace.admissions.key(id) } as const]
+  await store.transact({ compare: [], then, otherwise: [] })
+}
+
+export async function refuseMachine({ store }: EnrolContext, id: MachineId): Promise<void> {
+  const found = await readRecord(store, keyspace.admissions, id)
+  const then = [keyspace.admissions.put({ ...found!.value, state: 'refused' }, id)]
+  await store.transact({ compare: [], then, otherwise: [] })
 }

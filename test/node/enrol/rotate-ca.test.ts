@@ -3,7 +3,6 @@ import t, { type Test } from 'tap'
 import { fromBase64, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { decideAndCommit, readRecord } from '../../../src/node/cluster-state/record-access.ts'
-import { revoke } from '../../../src/node/enrol/admit.ts'
 import { readCa } from '../../../src/node/enrol/ca.ts'
 import { joinWithNonce, joinWithToken, type JoinOutcome } from '../../../src/node/enrol/join.ts'
 import type { MachineFacts } from '../../../src/node/enrol/messages.ts'
@@ -13,7 +12,16 @@ import { ClusterKeys, sealKeysForNewVoter } from '../../../src/node/enrol/cluste
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
 import type { KeyPair } from '../../../src/ports/crypto.ts'
-import { type Cluster, crypto, factsOf, idOf, joinDeps, makeCluster, nonceFor } from './fixture.ts'
+import {
+  type Cluster,
+  crypto,
+  factsOf,
+  idOf,
+  joinDeps,
+  makeCluster,
+  nonceFor,
+  revoke,
+} from './fixture.ts'
 
 const registry = 'registry.example.com'
 const login = { username: 'ci', password: 'correct horse' }

@@ -35,7 +35,7 @@ t.test('a machine is identified by its network cards, not by its bridges', async
   const facts = await readHostFacts(root)
   t.same(facts.macs, ['52:54:00:ab:00:01', '52:54:00:ab:00:02'])
   t.equal(facts.uuid, '4c4c4544-0000-1000-8000-000000000001')
-  t.match(facts, { bootId: 'b-1', kernel: '6.1.0', cgroupVersion: 2 })
+  t.match(facts, { bootId: 'b-1', kernel: '6.1.0' })
 })
 
 t.test('the card that booted comes first, and an idle USB card is left out', async (t) => {
@@ -100,7 +100,6 @@ t.test(
     const facts = await readHostFacts(t.testdir({ sys: { class: { net } } }))
     t.same(facts.macs, ['02:6a:00:00:00:01'])
     t.equal(facts.uuid, undefined)
-    t.equal(facts.cgroupVersion, 1)
   },
 )
 

@@ -6,7 +6,7 @@ import t from 'tap'
 import type { Test } from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
-import { admit, revoke } from '../../../src/node/enrol/admit.ts'
+import { admit } from '../../../src/node/enrol/admit.ts'
 import { enrol } from '../../../src/node/enrol/enrol.ts'
 import type { MachineFacts } from '../../../src/node/enrol/messages.ts'
 import { readHostFacts } from '../../../src/platform/host/host.ts'
@@ -16,6 +16,7 @@ import {
   makeCluster,
   nonceFor,
   recordMachine,
+  revoke,
 } from '../../node/enrol/fixture.ts'
 
 const sampleUuid = '03000200-0400-0500-0006-000700080009'
