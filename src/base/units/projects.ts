@@ -3,6 +3,7 @@
  */
 import { JangadaError } from '../errors.ts'
 import type { FileAccess } from './blobs.ts'
+import { sumOf } from '../collections/sum.ts'
 
 /** Limited because a deployment must fit into a single transaction, which has two operations for each service. */
 export const projectServicesMax = 200
@@ -19,10 +20,7 @@ export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,6
 export function requireUnitCount(
   services: readonly { readonly replicas: number | 'global' }[],
 ): void {
-  const count = services.reduce(
-    (sum, { replicas }) => sum + (replicas === 'global' ? 1 : replicas),
-    0,
-  )
+  const count = sumOf(services, ({ replicas }) => (replicas === 'global' ? 1 : replicas))
   if (count <= projectUnitsMax) return
   throw new JangadaError('JGD_TOO_MANY', `a project can have at most ${projectUnitsMax} containers`)
 }

@@ -78,17 +78,8 @@ export class PlacedUnits implements RangeCopy {
   /** Runs until `signal` aborts. Never rejects. */
   run(signal: AbortSignal): Promise<void> {
     this.#signal = signal
-    const { store, clock, log, machineId } = this.#options
-    const range = placements.under(machineId)
-    return follow({
-      store,
-      clock,
-      log,
-      range,
-      copy: this,
-      signal,
-      consistency: 'linearizable',
-    })
+    const range = placements.under(this.#options.machineId)
+    return follow({ ...this.#options, range, copy: this, signal, consistency: 'linearizable' })
   }
 
   /** Undefined until the first listing, and while the current listing is older than a revision already seen. */

@@ -16,6 +16,7 @@
  * The list is kept in memory. After a restart of this node, a machine that is still booting repeats its DHCP
  * request (`ipxe/wait.ipxe`) or restarts.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
@@ -97,18 +98,10 @@ export class BootsInProgress {
 
   /** Records the start of a boot. In the mode `proxy`, another DHCP server gives the machine its address. */
   begin(mac: Mac, mode: DhcpMode): void {
-    this.#boots.delete(mac)
     const beganMs = this.#clock.monotonicMs()
     const hasForeignAddress = mode === 'proxy'
-    this.#boots.set(mac, {
-      beganMs,
-      hasForeignAddress,
-      foreignAddress: undefined,
-      startsOtherSystem: false,
-    })
-    if (this.#boots.size <= bootsMax) return
-    const [oldest] = this.#boots.keys()
-    if (oldest !== undefined) this.#boots.delete(oldest)
+    const boot = { beganMs, hasForeignAddress, foreignAddress: undefined, startsOtherSystem: false }
+    setNewest(this.#boots, mac, boot, bootsMax)
   }
 
   /**

@@ -101,11 +101,9 @@ const pingFrame = encodeFrame(frameKind.ping, new Uint8Array(0))
 
 export class CallStream {
   readonly #stream: Stream
-  readonly #methods: CallMethods
+  readonly #options: CallStreamOptions
   readonly #clock: Clock
-  readonly #idleTimeoutMs: number
   readonly #side: 'opened' | 'accepted'
-  readonly #onClose: CallStreamOptions['onClose']
   readonly #reader = new FrameReader()
   readonly #outgoing = new InFlightMap<number, OutgoingCall | OutgoingStreamingCall>()
   readonly #incoming = new Map<number, IncomingStreamingCall | 'call'>()
@@ -127,21 +125,12 @@ export class CallStream {
   #lastResponsesTimer: Timer | undefined
 
   constructor(handshake: HandshakeResult, options: CallStreamOptions) {
-    const {
-      methods,
-      clock,
-      idleTimeoutMs,
-      side = 'opened',
-      unusedMsMax = Infinity,
-      onClose,
-    } = options
+    const { clock, side = 'opened', unusedMsMax = Infinity } = options
+    this.#options = options
     this.#side = side
     this.#timeScale = options.timeScale ?? (() => 1)
     this.#unusedMsMax = unusedMsMax
-    this.#idleTimeoutMs = idleTimeoutMs
-    this.#methods = methods
     this.#clock = clock
-    this.#onClose = onClose
     this.#receivedAtMs = clock.monotonicMs()
     this.#sentAtMs = this.#receivedAtMs
     this.#usedAtMs = this.#receivedAtMs
@@ -177,7 +166,8 @@ export class CallStream {
   /** Resolves when the peer is known to have been there within `idleTimeoutMs`, or the stream has closed. */
   wake(): Promise<void> | undefined {
     const silentMs = this.#clock.monotonicMs() - this.#receivedAtMs
-    if (this.#closed || silentMs <= this.#idleTimeoutMs * this.#timeScale()) return undefined
+    if (this.#closed || silentMs <= this.#options.idleTimeoutMs * this.#timeScale())
+      return undefined
     if (this.#isAnswered) this.#write(pingFrame)
     return (this.#waking ??= Promise.withResolvers()).promise
   }
@@ -393,7 +383,7 @@ export class CallStream {
   async #serveCall(id: number, method: string, body: unknown): Promise<void> {
     this.#incoming.set(id, 'call')
     try {
-      const handler = this.#methods.calls.get(method)
+      const handler = this.#options.methods.calls.get(method)
       if (handler === undefined) throw unknownMethodError(method)
       this.#respond(id, method, await handler(body, { peer: this.peer, callsToPeer: this }))
     } catch (error) {
@@ -432,7 +422,7 @@ export class CallStream {
     }
     this.#incoming.set(id, streamingCall)
     try {
-      const handler = this.#methods.streamingCalls.get(method)
+      const handler = this.#options.methods.streamingCalls.get(method)
       if (handler === undefined) throw unknownMethodError(method)
       for await (const item of handler(
         body,
@@ -495,7 +485,7 @@ export class CallStream {
       if (isResting) this.#stalledMs = silentMs
       if (!isIdle) this.#usedAtMs = nowMs
       const isUnused = isIdle && nowMs - this.#usedAtMs >= this.#unusedMsMax
-      if (silentMs - this.#stalledMs > this.#idleTimeoutMs * scale || isUnused) {
+      if (silentMs - this.#stalledMs > this.#options.idleTimeoutMs * scale || isUnused) {
         this.#stream.close()
         return
       }
@@ -529,7 +519,7 @@ export class CallStream {
       streamingCall.abort.abort()
       streamingCall.wake?.()
     }
-    this.#onClose?.(cause)
+    this.#options.onClose?.(cause)
   }
 }
 

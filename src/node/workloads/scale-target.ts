@@ -1,4 +1,5 @@
 /** The target of an autoscaler: a service of a Compose project, or a unit template. */
+import { sumOf } from '../../base/collections/sum.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { projectUnitsMax, serviceNameOf } from '../../base/units/projects.ts'
 import type { Needs } from '../../base/units/resources.ts'
@@ -211,10 +212,7 @@ async function serviceTarget(
       'spread the project first: jangada compose up --spread',
     )
   }
-  const allUnits = deployed.reduce(
-    (sum, each) => sum + (each.replicas === 'global' ? 1 : each.replicas),
-    0,
-  )
+  const allUnits = sumOf(deployed, (each) => (each.replicas === 'global' ? 1 : each.replicas))
   const instances = replicaNames(name, replicas)
   const check = (permissions: Permissions, record: CountedService, old?: CountedService) => {
     requireUnlimited(permissions, project)

@@ -12,7 +12,7 @@ import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { keyHashOf, userNameOf } from '../crypto/certificates.ts'
 import { reportLimits } from '../limits/client-limits.ts'
-import type { ConnectionLimits } from '../limits/connection-limits.ts'
+import { localConnectionLimits, tlsConnectionLimits } from '../limits/connection-limits.ts'
 import { type EtcdConnection, requestTimeoutMs } from './connection.ts'
 import { acceptGrpc } from './grpc.ts'
 import { EtcdHttpServer } from './http.ts'
@@ -32,25 +32,7 @@ export interface EtcdListenerOptions {
   readonly metrics?: Metrics
 }
 
-const connectionsMax = 1024
-const connectionLimits: Readonly<Record<EtcdMode, ConnectionLimits>> = {
-  // All local clients use the loopback address, so only the total limit is meaningful.
-  local: {
-    total: connectionsMax,
-    outside: connectionsMax,
-    perAddress: connectionsMax,
-    unauthenticated: connectionsMax,
-    unauthenticatedPerAddress: connectionsMax,
-  },
-  // The same limits as on the port of Jangada's own API.
-  tls: {
-    total: connectionsMax,
-    outside: 768,
-    perAddress: 512,
-    unauthenticated: 384,
-    unauthenticatedPerAddress: 256,
-  },
-}
+const connectionLimits = { local: localConnectionLimits, tls: tlsConnectionLimits }
 /** The memory limit for all open requests of the port (see `HeldBytes`). It allows at most 16,384 requests. */
 const heldBytesMax = 134_217_728
 /** TCP keepalive detects a watching client whose machine has lost power. */

@@ -22,7 +22,11 @@ import { GrubResponse } from './grub-response.ts'
 import { createApp, registerApi } from './app.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { reportLimits } from '../limits/client-limits.ts'
-import type { ConnectionLimits } from '../limits/connection-limits.ts'
+import {
+  type ConnectionLimits,
+  localConnectionLimits,
+  tlsConnectionLimits,
+} from '../limits/connection-limits.ts'
 import { type ResponseLimits, HttpResponses } from './responses.ts'
 import { HttpClients } from './clients.ts'
 import { LimitedServer } from '../limits/limited-server.ts'
@@ -69,7 +73,6 @@ export interface ListenerOptions {
   readonly isMachineAddress?: (address: string) => boolean
 }
 
-const connectionsMax = 1024
 /** The time limit from the first byte of a request to the end of its headers. */
 const headersTimeoutMs = 10_000
 const keepAliveTimeoutMs = 15_000
@@ -92,39 +95,20 @@ const limitsOf: Readonly<Record<ApiListener, HttpLimits>> = {
     ...commonLimits,
     unreadBytesMax: 16 * mebibyte,
     unreadBytesPerAddress: 4 * mebibyte,
-    connections: {
-      total: connectionsMax,
-      outside: 768,
-      perAddress: 256,
-      unauthenticated: 768,
-      unauthenticatedPerAddress: 256,
-    },
+    connections: { ...tlsConnectionLimits, perAddress: 256, unauthenticated: 768 },
   },
   tls: {
     ...commonLimits,
     unreadBytesMax: 64 * mebibyte,
     unreadBytesPerAddress: 16 * mebibyte,
-    connections: {
-      total: connectionsMax,
-      outside: 768,
-      perAddress: 512,
-      unauthenticated: 384,
-      unauthenticatedPerAddress: 256,
-    },
+    connections: tlsConnectionLimits,
   },
-  // Only root can connect. All clients of the socket have the same address, so one client may use all
-  // connections.
+  // Only root can connect.
   socket: {
     ...commonLimits,
     unreadBytesMax: 128 * mebibyte,
     unreadBytesPerAddress: 128 * mebibyte,
-    connections: {
-      total: connectionsMax,
-      outside: connectionsMax,
-      perAddress: connectionsMax,
-      unauthenticated: connectionsMax,
-      unauthenticatedPerAddress: connectionsMax,
-    },
+    connections: localConnectionLimits,
   },
 }
 /** The interval at which Node looks for requests whose headers exceed `headersTimeoutMs`. */

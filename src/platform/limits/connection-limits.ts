@@ -180,3 +180,23 @@ export class LimitedConnections {
 /** Requests of authenticated clients are never interrupted. */
 const mayClose = ({ activeRequests, isAuthenticated }: ConnectionState): boolean =>
   activeRequests === 0 || !isAuthenticated
+
+const connectionsMax = 1024
+
+/** For a listener whose clients all have the same address, so that only the total limit is meaningful. */
+export const localConnectionLimits: ConnectionLimits = {
+  total: connectionsMax,
+  outside: connectionsMax,
+  perAddress: connectionsMax,
+  unauthenticated: connectionsMax,
+  unauthenticatedPerAddress: connectionsMax,
+}
+
+/** For a port that serves an API over TLS. */
+export const tlsConnectionLimits: ConnectionLimits = {
+  total: connectionsMax,
+  outside: 768,
+  perAddress: 512,
+  unauthenticated: 384,
+  unauthenticatedPerAddress: 256,
+}

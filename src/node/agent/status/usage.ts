@@ -1,5 +1,6 @@
 /** Measures the memory and processors that the units of this machine use, for other machines and the API. */
 import * as Type from 'typebox'
+import { sumOf } from '../../../base/collections/sum.ts'
 import { hostUnitOf, jobOf, ownerOf } from '../../../core/reconcile/labels.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { ResourceUsage } from '../../../ports/usage.ts'
@@ -98,10 +99,7 @@ export class Usage {
     return [...Map.groupBy(second, ({ unit }) => unit)].map(([unit, containers]) => ({
       unit,
       memoryBytes: containers.reduce((sum, { usage }) => sum + usage.memoryBytes, 0),
-      cpus: containers.reduce(
-        (sum, { id, usage }) => sum + rateOf(first.get(id), usage, tookMs),
-        0,
-      ),
+      cpus: sumOf(containers, ({ id, usage }) => rateOf(first.get(id), usage, tookMs)),
     }))
   }
 }

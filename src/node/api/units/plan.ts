@@ -22,7 +22,7 @@ import {
 import type { Snapshot } from '../../../core/placement/types.ts'
 import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import { unitHash, unitTextBytesMax } from '../../../core/units/syntax/options.ts'
+import { unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import {
   type ClusterRecords,
@@ -54,6 +54,7 @@ import {
   visibleTo,
 } from '../../workloads/permissions.ts'
 import { permissionsOf, type Caller, type Route, route } from '../route.ts'
+import { submitSchema } from './writes.ts'
 
 const unitsMax = 1000
 /**
@@ -66,13 +67,7 @@ const planSchema = Type.Object({
   units: Type.Array(
     Type.Object({
       name: Type.String({ maxLength: 256 }),
-      file: Type.Optional(
-        Type.String({
-          maxLength: unitTextBytesMax,
-          description:
-            'Absent when the unit exists already, or when it is an instance and its template exists.',
-        }),
-      ),
+      file: submitSchema.properties.file,
     }),
     { maxItems: unitsMax },
   ),

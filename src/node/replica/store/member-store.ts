@@ -34,6 +34,7 @@ import type {
   LeaseTimeToLive,
   MemberView,
   WatchRequest,
+  StoreAccess,
 } from '../store-access.ts'
 
 /** The longest time that a write waits for a leader. */
@@ -74,7 +75,7 @@ export const parseTimeToLiveResponse = (response: unknown): LeaseTimeToLive | un
 export const parseKeepAliveResponse = (response: unknown): boolean =>
   (response as { alive?: unknown } | null)?.alive === true
 
-export class MemberStore extends StoreWrites {
+export class MemberStore extends StoreWrites implements StoreAccess {
   readonly gate: QuotaGate
   readonly revocations: PendingRevocations
   readonly #member: Member

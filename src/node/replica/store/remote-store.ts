@@ -27,6 +27,7 @@ import type {
   LeaseTimeToLive,
   MemberView,
   WatchRequest,
+  StoreAccess,
 } from '../store-access.ts'
 
 const callTimeoutMs = 6000
@@ -50,7 +51,7 @@ export interface RemoteStoreOptions {
 
 type Access = 'read' | 'write'
 
-export class RemoteStore extends StoreWrites {
+export class RemoteStore extends StoreWrites implements StoreAccess {
   readonly #options: RemoteStoreOptions
   #newestRevision: Revision = revision(0)
   /** The members that responded most recently. Only the leader accepts writes, and reads must not follow them there. */

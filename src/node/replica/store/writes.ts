@@ -3,31 +3,14 @@ import { assert } from '../../../base/assert.ts'
 import { toHex } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import type { Revision } from '../../../base/ids.ts'
-import type {
-  ApplyResult,
-  Command,
-  EventBatch,
-  LeaseId,
-  LeaseListing,
-  RangeRequest,
-  RangeResult,
-  Transaction,
-} from '../../../core/store/types.ts'
+import type { ApplyResult, Command, LeaseId, Transaction } from '../../../core/store/types.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import { refusedCommandError } from '../errors.ts'
-import type {
-  Consistency,
-  LeaseQuery,
-  LeaseTimeToLive,
-  MemberView,
-  StoreAccess,
-  TransactionResult,
-  WatchRequest,
-} from '../store-access.ts'
+import type { TransactionResult } from '../store-access.ts'
 
 const leaseIdBytes = 12
 
-export abstract class StoreWrites implements StoreAccess {
+export abstract class StoreWrites {
   readonly #entropy: Entropy
 
   constructor(entropy: Entropy) {
@@ -39,12 +22,6 @@ export abstract class StoreWrites implements StoreAccess {
    * several commands, and `isContinuation` marks all but the first: see `PendingRevocations.continue`.
    */
   protected abstract propose(command: Command, isContinuation?: boolean): Promise<ApplyResult>
-  abstract range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>
-  abstract watch(request: WatchRequest, signal: AbortSignal): AsyncIterable<EventBatch>
-  abstract leaseKeepAlive(id: LeaseId): Promise<boolean>
-  abstract leaseTimeToLive(query: LeaseQuery): Promise<LeaseTimeToLive | undefined>
-  abstract leaseList(after: LeaseId): Promise<LeaseListing>
-  abstract view(): Promise<MemberView>
 
   async transact(transaction: Transaction): Promise<TransactionResult> {
     const result = await this.propose({ kind: 'transaction', transaction })

@@ -12,7 +12,7 @@ import { detachOption, waitUnlessDetached } from '../jobs/wait.ts'
 import { openNode } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'
 import { prepareServices } from './prepare.ts'
-import { withProjectOptions } from './project.ts'
+import { withProjectOptions, servicePositional } from './project.ts'
 import { depsOption, startDependencies } from './run.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 
@@ -23,11 +23,7 @@ export const job = defineCommand({
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose job <service> [-- command..]\n\nRun a service as a job')
-      .positional('service', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name of the service',
-      })
+      .positional('service', servicePositional)
       .options({
         name: text('Name of the job (default: PROJECT-SERVICE-job)'),
         env: { alias: 'e', ...repeatableText('NAME=VALUE: set a variable') },

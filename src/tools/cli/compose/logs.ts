@@ -20,6 +20,7 @@ import {
   readState,
   servicesPositional,
   withProjectOptions,
+  servicePositional,
 } from './project.ts'
 import { statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
@@ -126,11 +127,7 @@ export const exec = defineCommand({
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose exec <service> <command..>\n\nRun a command in a container of a service')
-      .positional('service', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name of the service',
-      })
+      .positional('service', servicePositional)
       .options({
         index: wholeNumber('Index of the container; by default the first running one'),
         machine: text('Id or name of the machine, for a global service'),

@@ -35,6 +35,12 @@ export type ProjectArguments = GlobalArguments & InferredOptionTypes<typeof proj
 export const withProjectOptions = (yargs: Argv<GlobalArguments>): Argv<ProjectArguments> =>
   yargs as Argv<ProjectArguments>
 
+export const servicePositional = {
+  type: 'string',
+  demandOption: true,
+  describe: 'Name of the service',
+} as const
+
 export const servicesPositional = {
   type: 'string',
   array: true,

@@ -28,6 +28,7 @@ import {
   type ProjectArguments,
   requireValid,
   withProjectOptions,
+  servicePositional,
 } from './project.ts'
 import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
@@ -123,11 +124,7 @@ export const run = defineCommand({
   builder: (yargs) =>
     withProjectOptions(yargs)
       .usage('$0 compose run <service> [command..]\n\nRun a command once, in a new container')
-      .positional('service', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name of the service',
-      })
+      .positional('service', servicePositional)
       .options(runOptions)
       .example([
         ['$0 compose run web ./manage.py migrate', ''],

@@ -2,19 +2,14 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { errorBodies, printErrors, submitUnits } from './change-units.ts'
-import { readUnitArguments, replaceOption } from '../units/unit-arguments.ts'
+import { readUnitArguments, replaceOption, unitsOrFiles } from '../units/unit-arguments.ts'
 
 export const submit = defineCommand({
   command: 'submit <files..>',
   describe: 'Store unit files without starting the units',
   builder: (yargs) =>
     yargs
-      .positional('files', {
-        type: 'string',
-        array: true,
-        demandOption: true,
-        describe: 'Paths of unit files',
-      })
+      .positional('files', { ...unitsOrFiles, describe: 'Paths of unit files' })
       .options(replaceOption)
       .example([
         ['$0 submit web.service', ''],
