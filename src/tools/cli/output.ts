@@ -64,6 +64,16 @@ export function printTable<Row>(
   environment.printLines(lines)
 }
 
+/** Prints `value` with `--json`, and otherwise a table. */
+export function printList<Row>(
+  args: TableArguments & Pick<GlobalArguments, 'json'>,
+  value: unknown,
+  ...table: [columns: readonly Column<Row>[], rows: readonly Row[], emptyMessage?: string]
+): void {
+  if (args.json) printJson(args.environment, value)
+  else printTable(args, ...table)
+}
+
 /** The text of each row's cells. */
 export function cellsOf<Row>(
   columns: readonly Column<Row>[],

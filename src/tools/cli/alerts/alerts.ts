@@ -3,7 +3,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printList } from '../output.ts'
 import { receivers } from './receivers.ts'
 import { silence } from './silences.ts'
 
@@ -28,10 +28,8 @@ const ls = defineCommand({
       .example('$0 alerts --full', 'Also show causes and remedies')
       .epilogue('"jangada docs alerts" lists the rules.'),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listAlerts()
-    if (json) printJson(environment, response)
-    else printTable(args, columns(environment.wallMs()), response.alerts, 'no alert fires')
+    printList(args, response, columns(args.environment.wallMs()), response.alerts, 'no alert fires')
   },
 })
 

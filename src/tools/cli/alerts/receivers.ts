@@ -7,7 +7,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { choice, text, repeatableText, wholeNumber, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
+import { type Column, printResult, type TableArguments, printList } from '../output.ts'
 
 const namePositional = word('Name of the receiver')
 
@@ -116,12 +116,10 @@ const ls = defineCommand({
   // The command inherits the table output options from `alerts`. Declaring them again would list them twice.
   builder: (yargs) => yargs as Argv<GlobalArguments & TableArguments>,
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listReceivers()
     const emptyMessage =
       'alerts are sent to nobody\nnext: jangada alert receiver add NAME --type TYPE'
-    if (json) printJson(environment, response)
-    else printTable(args, columns(environment.wallMs()), response.receivers, emptyMessage)
+    printList(args, response, columns(args.environment.wallMs()), response.receivers, emptyMessage)
   },
 })
 

@@ -5,7 +5,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { completes, duration, tableOptions, text, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 import { translateShortNames } from '../units/unit-names.ts'
 
 const shortIdOf = ({ id }: SilenceRow): string => id.slice(0, shortIdDigits)
@@ -66,10 +66,14 @@ const ls = defineCommand({
   describe: 'List the silences, including those of drained machines',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listSilences()
-    if (json) printJson(environment, response)
-    else printTable(args, columns(environment.wallMs()), response.silences, 'no alert is silenced')
+    printList(
+      args,
+      response,
+      columns(args.environment.wallMs()),
+      response.silences,
+      'no alert is silenced',
+    )
   },
 })
 

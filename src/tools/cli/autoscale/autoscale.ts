@@ -8,7 +8,14 @@ import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, formatColumns, printJson, printResult, printTable } from '../output.ts'
+import {
+  type Column,
+  formatColumns,
+  printJson,
+  printResult,
+  printTable,
+  printList,
+} from '../output.ts'
 import type { TableArguments } from '../output.ts'
 import { set } from './set.ts'
 import { metricsText, readingColumns, targetPositional, templateOf } from './targets.ts'
@@ -100,8 +107,7 @@ const ls = defineCommand({
   handler: async (args) => {
     const response = await openNode(args).listAutoscalers()
     const emptyMessage = 'there are no autoscalers\nnext: jangada service autoscale set --help'
-    if (args.json) printJson(args.environment, response)
-    else printTable(args, columns, response.autoscalers, emptyMessage)
+    printList(args, response, columns, response.autoscalers, emptyMessage)
   },
 })
 

@@ -4,7 +4,7 @@ import { agoText, idText } from '../format.ts'
 import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
-import { cellsOf, type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { cellsOf, type Column, formatColumns, printTable, printList } from '../output.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
@@ -104,8 +104,7 @@ export const audit = defineCommand({
       return
     }
     const response = await node.readAuditLog(query)
-    if (json) printJson(environment, response)
-    else printTable(args, columns(nowMs), response.entries, 'no entry matches')
+    printList(args, response, columns(nowMs), response.entries, 'no entry matches')
     if (response.silentMachines.length === 0) return
     if (!json) environment.stderr(`no response from ${response.silentMachines.join(', ')}\n`)
     setExitCode(1)

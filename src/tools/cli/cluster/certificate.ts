@@ -3,7 +3,7 @@ import { defineCommand, defineGroup, usageError } from '../command.ts'
 import type { CertificateList, CertificateRow } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 import { readTextFile } from '../text-file.ts'
 import { dayOf } from '../../../base/text/text.ts'
 
@@ -46,14 +46,13 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listCertificates()
-    if (args.json) printJson(args.environment, response)
-    else
-      printTable(
-        args,
-        columns,
-        rowsOf(response),
-        'no host names and no certificates\nnext: jangada docs certificates',
-      )
+    printList(
+      args,
+      response,
+      columns,
+      rowsOf(response),
+      'no host names and no certificates\nnext: jangada docs certificates',
+    )
   },
 })
 

@@ -6,7 +6,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 import { dialogue, readPiped } from './prompt.ts'
 
 const registryPositional = word('HOST or HOST:PORT; docker.io is Docker Hub')
@@ -106,13 +106,9 @@ const ls = defineCommand({
   describe: 'List the registries with stored credentials',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listRegistries()
-    if (json) printJson(environment, response)
-    else {
-      const emptyMessage = 'no credentials are stored\nnext: jangada secret registry login REGISTRY'
-      printTable(args, columns(environment.wallMs()), response.registries, emptyMessage)
-    }
+    const emptyMessage = 'no credentials are stored\nnext: jangada secret registry login REGISTRY'
+    printList(args, response, columns(args.environment.wallMs()), response.registries, emptyMessage)
   },
 })
 

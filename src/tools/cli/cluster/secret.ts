@@ -6,7 +6,7 @@ import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printList } from '../output.ts'
 import { certificate } from './certificate.ts'
 import { prompt } from './prompt.ts'
 import { registry } from './registry.ts'
@@ -176,13 +176,9 @@ const ls = defineCommand({
   describe: 'List secrets and the units that use them',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listSecrets()
-    if (json) printJson(environment, response)
-    else {
-      const emptyMessage = 'no secrets are stored\nnext: jangada secret set NAME'
-      printTable(args, columns(environment.wallMs()), response.secrets, emptyMessage)
-    }
+    const emptyMessage = 'no secrets are stored\nnext: jangada secret set NAME'
+    printList(args, response, columns(args.environment.wallMs()), response.secrets, emptyMessage)
   },
 })
 

@@ -2,7 +2,7 @@ import type { SettingsResponse } from '../../../node/api/operation-response-sche
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, words } from '../options.ts'
-import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { type Column, type TableArguments, printList } from '../output.ts'
 
 type Row = SettingsResponse['settings'][number]
 
@@ -15,8 +15,7 @@ const columns: readonly Column<Row>[] = [
 ]
 
 function print(args: GlobalArguments & TableArguments, response: SettingsResponse): void {
-  if (args.json) printJson(args.environment, response)
-  else printTable(args, columns, response.settings)
+  printList(args, response, columns, response.settings)
 }
 
 export const settings = defineCommand({

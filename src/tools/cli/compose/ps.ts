@@ -7,7 +7,7 @@ import { agoText } from '../format.ts'
 import { runsText } from '../jobs/schedule.ts'
 import { openNode } from '../node-client.ts'
 import { repeatableText, tableOptions, text } from '../options.ts'
-import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { type Column, printJson, printTable, type TableArguments, printList } from '../output.ts'
 import { stateColour } from '../units/unit-row.ts'
 import { flagWithoutEffect } from './flags.ts'
 import {
@@ -255,13 +255,12 @@ export const ls = defineCommand({
       },
       { name: 'status', cell: countsText },
     ]
-    if (args.json) printJson(environment, response)
-    else
-      printTable(
-        args,
-        columns,
-        response.projects,
-        'The cluster has no projects. To create one: jangada compose up',
-      )
+    printList(
+      args,
+      response,
+      columns,
+      response.projects,
+      'The cluster has no projects. To create one: jangada compose up',
+    )
   },
 })

@@ -7,7 +7,7 @@ import { chooseConnection, chooseNode, type Connection, openConnection } from '.
 import { NodeClient } from '../node-client.ts'
 import { completes, tableOptions } from '../options.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
-import { type Column, formatColumns, printJson, printResult, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printResult, printList } from '../output.ts'
 import {
   type Context,
   contextNames,
@@ -168,8 +168,7 @@ const ls = defineCommand({
       )
       contexts.push({ name, isCurrent: name === chosen?.context, ...fields })
     }
-    if (args.json) printJson(environment, { contexts })
-    else printTable(args, columns, contexts)
+    printList(args, { contexts }, columns, contexts)
   },
 })
 

@@ -3,7 +3,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 import { build } from './build.ts'
 import { importImage } from './import.ts'
 import { pack } from './pack.ts'
@@ -36,11 +36,8 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listImages()
-    if (args.json) printJson(args.environment, response)
-    else {
-      const emptyMessage = 'no system image\nnext: jangada boot image import FILE --sha256 HASH'
-      printTable(args, columns, response.images, emptyMessage)
-    }
+    const emptyMessage = 'no system image\nnext: jangada boot image import FILE --sha256 HASH'
+    printList(args, response, columns, response.images, emptyMessage)
   },
 })
 

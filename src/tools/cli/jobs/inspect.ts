@@ -4,7 +4,7 @@ import { agoText, durationText, sizeText } from '../format.ts'
 import type { JobResponse, JobInterruption, JobSummary } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printList } from '../output.ts'
 import { jobPositional } from './job-positional.ts'
 import {
   attemptLines,
@@ -35,11 +35,9 @@ export const ls = defineCommand({
   describe: 'List the jobs',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listJobs()
     const empty = 'the cluster has no jobs. To start one: jangada job start FILE'
-    if (json) printJson(environment, response)
-    else printTable(args, jobColumns(environment.wallMs()), response.jobs, empty)
+    printList(args, response, jobColumns(args.environment.wallMs()), response.jobs, empty)
   },
 })
 
@@ -128,8 +126,12 @@ export const interruptions = defineCommand({
   builder: (yargs) => yargs.positional('job', jobPositional).options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listJobInterruptions(args.job)
-    if (args.json) printJson(args.environment, response)
-    else
-      printTable(args, interruptionColumns, response.interruptions, 'no instance was interrupted')
+    printList(
+      args,
+      response,
+      interruptionColumns,
+      response.interruptions,
+      'no instance was interrupted',
+    )
   },
 })

@@ -5,7 +5,7 @@ import { agoText, durationText } from '../format.ts'
 import type { Schedule } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, text, wholeNumber } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printJson, printResult, printList } from '../output.ts'
 import { jobFilePositional, jobOptions, printWarnings, readJobFile, readNewJob } from './new-job.ts'
 
 const scheduleOptions = {
@@ -93,12 +93,10 @@ const ls = defineCommand({
   describe: 'List the schedules with their next and last runs',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const response = await openNode(args).listSchedules()
     const empty =
       'the cluster has no schedules. To create one: jangada job schedule add FILE --cron @daily'
-    if (json) printJson(environment, response)
-    else printTable(args, columns(environment.wallMs()), response.schedules, empty)
+    printList(args, response, columns(args.environment.wallMs()), response.schedules, empty)
   },
 })
 

@@ -2,7 +2,7 @@ import type { KvLeasesResponse } from '../../../node/api/kv/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { duration, durationMs, tableOptions } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 
 const ttlMsMin = 1000
 
@@ -81,7 +81,6 @@ const ls = defineCommand({
   describe: 'List leases',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
-    const { environment, json } = args
     const node = openNode(args)
     const leases: LeaseRow[] = []
     for (let hasMore = true; hasMore;) {
@@ -89,8 +88,7 @@ const ls = defineCommand({
       leases.push(...page.leases)
       hasMore = page.more && page.leases.length > 0
     }
-    if (json) printJson(environment, { leases })
-    else printTable(args, columns, leases)
+    printList(args, { leases }, columns, leases)
   },
 })
 

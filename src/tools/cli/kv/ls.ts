@@ -2,7 +2,7 @@ import type { KvItem, KvListResponse } from '../../../node/api/kv/response-schem
 import { defineCommand } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, wholeNumber } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printList } from '../output.ts'
 import {
   type ReadArguments,
   readOptions,
@@ -54,8 +54,7 @@ export const ls = defineCommand({
       throw withStaleReadHint(error, args)
     })
     warnLocalRead(environment, response)
-    if (json) printJson(environment, response)
-    else printTable(args, columns, response.items)
+    printList(args, response, columns, response.items)
   },
 })
 

@@ -10,7 +10,7 @@ import { agoText, idText, metadataText, sizeText } from '../format.ts'
 import { machineEncryptionText } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printTable, printList } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
 const columns: readonly Column<MachineDetails>[] = [
@@ -148,8 +148,7 @@ export const machines = defineCommand({
       return
     }
     const response = await node.listMachines()
-    if (json) printJson(environment, response)
-    else printTable(args, columns, response.machines)
+    printList(args, response, columns, response.machines)
   },
 })
 

@@ -15,10 +15,9 @@ import { completes, tableOptions, text, optionalWords, word } from '../options.t
 import {
   type Column,
   formatColumns,
-  printJson,
   printResult,
-  printTable,
   type TableArguments,
+  printList,
 } from '../output.ts'
 import { readTextFile } from '../text-file.ts'
 
@@ -42,8 +41,7 @@ const print = (
   response: ProfilesResponse,
 ): void => {
   const emptyMessage = 'no profiles: all machines boot in the same way'
-  if (args.json) printJson(args.environment, response)
-  else printTable(args, columns, response.profiles, emptyMessage)
+  printList(args, response, columns, response.profiles, emptyMessage)
 }
 
 const ls = defineCommand({

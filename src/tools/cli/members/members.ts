@@ -4,7 +4,7 @@ import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 import { assertNever } from '../../../base/assert.ts'
 
 const pinnedRoles = { auto: '', voter: 'voter', worker: 'worker' } as const
@@ -90,8 +90,7 @@ const ls = defineCommand({
       ),
   handler: async (args) => {
     const response = await openNode(args).listMembers()
-    if (args.json) printJson(args.environment, response)
-    else printTable(args, columns, response.members)
+    printList(args, response, columns, response.members)
   },
 })
 

@@ -4,7 +4,7 @@ import { defineCommand, defineGroup } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, word } from '../options.ts'
-import { type Column, printJson, printResult, printTable } from '../output.ts'
+import { type Column, printResult, printList } from '../output.ts'
 
 const holderText = ({ holder }: AddressRow): string =>
   holder === null ? 'no machine' : (holder.name ?? holder.machineId)
@@ -24,8 +24,7 @@ const ls = defineCommand({
   handler: async (args) => {
     const response = await openNode(args).listAddresses()
     const none = 'no floating addresses\nnext: jangada address add ADDRESS'
-    if (args.json) printJson(args.environment, response)
-    else printTable(args, columns(args.environment.wallMs()), response.addresses, none)
+    printList(args, response, columns(args.environment.wallMs()), response.addresses, none)
   },
 })
 

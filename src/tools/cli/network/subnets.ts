@@ -2,7 +2,7 @@ import type { SubnetRow, SubnetsResponse } from '../../../node/api/operation-res
 import { defineCommand, defineGroup, type GlobalArguments, parseSettings } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, optionalWords, word, words } from '../options.ts'
-import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
+import { type Column, type TableArguments, printList } from '../output.ts'
 
 const settingNames = [
   'dhcp',
@@ -35,8 +35,7 @@ const print = (
   response: SubnetsResponse,
   emptyMessage = 'no node serves DHCP, and no subnet has settings\nnext: jangada daemon --link LINK',
 ): void => {
-  if (args.json) printJson(args.environment, response)
-  else printTable(args, columns, response.subnets, emptyMessage)
+  printList(args, response, columns, response.subnets, emptyMessage)
 }
 
 const ls = defineCommand({

@@ -2,14 +2,14 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { errorBodies, printErrors, submitUnits } from './change-units.ts'
-import { readUnitArguments, replaceOption, unitsOrFiles } from '../units/unit-arguments.ts'
+import { readUnitArguments, replaceOption, unitFilePaths } from '../units/unit-arguments.ts'
 
 export const submit = defineCommand({
   command: 'submit <files..>',
   describe: 'Store unit files without starting the units',
   builder: (yargs) =>
     yargs
-      .positional('files', { ...unitsOrFiles, describe: 'Paths of unit files' })
+      .positional('files', unitFilePaths)
       .options(replaceOption)
       .example([
         ['$0 submit web.service', ''],

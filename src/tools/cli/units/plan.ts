@@ -3,7 +3,7 @@ import { defineCommand } from '../command.ts'
 import { machineText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, printList } from '../output.ts'
 import { readUnitArguments, replaceOption, unitsOrFiles } from './unit-arguments.ts'
 import { resolvePatterns } from './unit-names.ts'
 
@@ -36,7 +36,7 @@ export const plan = defineCommand({
           'could not run, with the reason. Nothing is changed. The exit code is 1 if a unit could not run.',
       ),
   handler: async (args) => {
-    const { environment, replace, json, setExitCode } = args
+    const { environment, replace, setExitCode } = args
     const node = openNode(args)
     const words = await resolvePatterns(node, environment, args.units)
     const units = await readUnitArguments(environment, words)
@@ -44,8 +44,7 @@ export const plan = defineCommand({
       units: units.map(({ name, file }) => ({ name, ...(file === undefined ? {} : { file }) })),
       ...(replace && { replace }),
     })
-    if (json) printJson(environment, response)
-    else printTable(args, columns, response.rows, 'no changes')
+    printList(args, response, columns, response.rows, 'no changes')
     // The response also lists units that are not on the command line and would have to wait. These do not
     // affect the exit code. `refused` needs no name check, because only units on the command line can be refused.
     const names = new Set(units.map(({ name }) => name))

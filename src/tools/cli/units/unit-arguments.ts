@@ -6,11 +6,16 @@ import type { CommandEnvironment } from '../output-filter.ts'
 import { readUnitFile } from '../text-file.ts'
 import { isQuadletFile, unitOfFile } from './unit-names.ts'
 
-/** The positional argument of commands that take units or unit files. */
-export const unitsOrFiles = {
+export const unitFilePaths = {
   type: 'string',
   array: true,
   demandOption: true,
+  describe: 'Paths of unit files',
+} as const
+
+/** The positional argument of commands that take units or unit files. */
+export const unitsOrFiles = {
+  ...unitFilePaths,
   describe: 'Unit files, or names of existing units: web.service, hello@{1..6}',
   ...completes('units', 'files'),
 } as const

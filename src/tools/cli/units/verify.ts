@@ -5,14 +5,14 @@ import { defineCommand, usageError } from '../command.ts'
 import { printJson } from '../output.ts'
 import { unitComment } from '../text-file.ts'
 import { unitOfFile } from './unit-names.ts'
-import { unitsOrFiles } from './unit-arguments.ts'
+import { unitFilePaths } from './unit-arguments.ts'
 
 export const verify = defineCommand({
   command: 'verify <files..>',
   describe: 'Check unit files for errors',
   builder: (yargs) =>
     yargs
-      .positional('files', { ...unitsOrFiles, describe: 'Paths of unit files' })
+      .positional('files', unitFilePaths)
       .example('$0 unit verify web.service hello@.service', '')
       .epilogue('Prints every error and warning with its file and line. No node is needed.'),
   handler: async ({ environment, files, json, setExitCode }) => {
