@@ -228,3 +228,15 @@ function invalidManifestError(problem: string, cause?: unknown): JangadaError {
     ...(cause === undefined ? {} : { cause }),
   })
 }
+
+/** The input of `jangada boot image pack`. */
+export interface PackOptions {
+  readonly name: string
+  readonly kernel: string
+  readonly initramfs: string
+  /** Other files that the system downloads. */
+  readonly files: readonly string[]
+  /** Kernel arguments. `{{NAME}}` stands for the URL of the file with this name. */
+  readonly kernelArguments: string
+  readonly output: string
+}

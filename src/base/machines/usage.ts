@@ -21,3 +21,14 @@ export interface HostMemory {
    */
   readonly stalledPercent: number | undefined
 }
+
+export interface FileSystemSpace {
+  /** Excludes the space that the file system reserves for itself, as `df` does. Above 0. */
+  readonly totalBytes: number
+  /** Invariant: 0 <= `freeBytes` <= `totalBytes`. */
+  readonly freeBytes: number
+  /** 0 on file systems that create inodes on demand. */
+  readonly totalInodes: number
+  /** Invariant: 0 <= `freeInodes` <= `totalInodes`. */
+  readonly freeInodes: number
+}

@@ -97,3 +97,7 @@ export const overlap = (a: Subnet, b: Subnet): boolean => {
   const prefixLength = Math.min(a.prefixLength, b.prefixLength)
   return networkAddress({ ...a, prefixLength }) === networkAddress({ ...b, prefixLength })
 }
+
+/** Leaves out the texts that are not addresses. */
+export const parseAddresses = (texts: readonly string[]): readonly Ipv4[] =>
+  texts.flatMap((text) => parseIpv4(text) ?? [])

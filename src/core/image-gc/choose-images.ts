@@ -5,6 +5,7 @@
  * of the machine are removed. These can be pulled again. An image that a user loaded by hand may exist
  * nowhere else.
  */
+import type { FileSystemSpace } from '../../base/machines/usage.ts'
 import type { ImageFacts } from '../../base/units/engine-facts.ts'
 import type { PulledImage } from './pulled-images.ts'
 import { isCopyTag } from '../../base/units/image-digests.ts'
@@ -17,18 +18,9 @@ export const unusedMsMin = 120_000
 /** The number of images that are removed before the disk and the images are checked again. */
 export const removalsMax = 16
 
-/** `ports/DiskSpace` has this shape. */
-export interface DiskSpace {
-  readonly totalBytes: number
-  readonly freeBytes: number
-  /** 0 on file systems that create inodes on demand. */
-  readonly totalInodes: number
-  readonly freeInodes: number
-}
-
 export interface ImageGcInput {
   readonly nowMs: number
-  readonly disk: DiskSpace
+  readonly disk: FileSystemSpace
   readonly bounds: { readonly ceilingPercent: number; readonly floorPercent: number }
   /** A cleanup is in progress: the disk was above the ceiling, and has not reached the floor since. */
   readonly isRunning: boolean
@@ -51,18 +43,18 @@ export type ImageGcDecision =
   /** The disk is above the floor, and no image may be removed. */
   | { readonly kind: 'nothing-to-remove' }
 
-export const bytesPercent = ({ totalBytes, freeBytes }: DiskSpace): number =>
+export const bytesPercent = ({ totalBytes, freeBytes }: FileSystemSpace): number =>
   100 * (1 - freeBytes / totalBytes)
 
-export const inodesPercent = ({ totalInodes, freeInodes }: DiskSpace): number =>
+export const inodesPercent = ({ totalInodes, freeInodes }: FileSystemSpace): number =>
   totalInodes === 0 ? 0 : 100 * (1 - freeInodes / totalInodes)
 
 /** The higher of the two percentages: without a free inode, free bytes are of no use. */
-export const usedPercent = (disk: DiskSpace): number =>
+export const usedPercent = (disk: FileSystemSpace): number =>
   Math.max(bytesPercent(disk), inodesPercent(disk))
 
 /** The resource whose percentage `usedPercent` returns. */
-export const scarcerResource = (disk: DiskSpace): 'bytes' | 'inodes' =>
+export const scarcerResource = (disk: FileSystemSpace): 'bytes' | 'inodes' =>
   inodesPercent(disk) > bytesPercent(disk) ? 'inodes' : 'bytes'
 
 /** Whether a cleanup has to begin or, if `isRunning`, to continue. */

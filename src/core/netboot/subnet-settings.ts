@@ -11,6 +11,7 @@ import {
   overlap,
   parseIpv4,
   parseSubnet,
+  parseAddresses,
 } from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import { defaultPool, makePool, poolContains } from './pool.ts'
@@ -82,9 +83,6 @@ export function effectiveSettings(
     dhcp,
   }
 }
-
-const parseAddresses = (texts: readonly string[]): readonly Ipv4[] =>
-  texts.flatMap((text) => parseIpv4(text) ?? [])
 
 type RangeRecord = NonNullable<SubnetRecord['range']>
 

@@ -1,5 +1,5 @@
 /** Chooses the nodes that are asked to send a Wake-on-LAN packet. */
-import { type Ipv4, parseIpv4 } from '../../base/network/ipv4.ts'
+import { type Ipv4, parseAddresses } from '../../base/network/ipv4.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
 /** A node's announced address, and its addresses on the interfaces where it serves network boot. */
@@ -24,7 +24,7 @@ export class WakeSenders<T extends NodeAddresses> {
   constructor(nodes: readonly T[]) {
     this.#nodes = nodes.map((node) => ({
       node,
-      addresses: parseAll([node.address, ...bootAddressesOf(node)]),
+      addresses: parseAddresses([node.address, ...bootAddressesOf(node)]),
     }))
   }
 
@@ -33,7 +33,7 @@ export class WakeSenders<T extends NodeAddresses> {
    * prefix with an address in `targets`. So nodes on the target's link come before nodes on other links.
    */
   nearestTo(targets: readonly string[]): readonly T[] {
-    const targetAddresses = parseAll(targets)
+    const targetAddresses = parseAddresses(targets)
     const byDistance = Array.from({ length: addressBits + 1 }, (): T[] => [])
     for (const { node, addresses } of this.#nodes) {
       let sharedBits = 0
@@ -48,6 +48,3 @@ export class WakeSenders<T extends NodeAddresses> {
 }
 
 const addressBits = 32
-
-const parseAll = (texts: readonly string[]): Ipv4[] =>
-  texts.flatMap((text) => parseIpv4(text) ?? [])

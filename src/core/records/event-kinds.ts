@@ -114,7 +114,6 @@ const eventKinds = {
   'machine.ready': 'public',
   'machine.refused': () => 'an operator has refused a machine',
   'machine.requests-deleted': 'public',
-  'machine.revoked': 'public',
   'machine.seen-off': 'public',
   'machine.shutting-down': 'public',
   'machine.stays-on': ({ machine }) => `${machine} stays on`,

@@ -111,3 +111,8 @@ export function expandNames(text: string): ExpandNamesResult {
   )
   return { ok: true, names }
 }
+
+export const isTemplate = (name: string): boolean => {
+  const parsed = parseUnitName(name)
+  return parsed.ok && parsed.name.kind === 'template'
+}

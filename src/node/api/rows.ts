@@ -31,7 +31,7 @@ import type {
 } from '../../core/records/schemas/unit.ts'
 import type { EncryptionRecord } from '../../core/records/schemas/overlay.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
-import { parseUnitName } from '../../core/units/names.ts'
+import { isTemplate } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { MemberView } from '../replica/store-access.ts'
@@ -275,11 +275,6 @@ function jobOfUnit({ units, jobs }: ClusterRecords, name: string): string | unde
   const [job, record] = [jobNameOf(name), units.get(name)]
   if (job === undefined) return undefined
   return record !== undefined ? unitFileOf(record).job : jobs.has(job) ? job : undefined
-}
-
-export const isTemplate = (name: string): boolean => {
-  const parsed = parseUnitName(name)
-  return parsed.ok && parsed.name.kind === 'template'
 }
 
 export interface FleetCurrentState {

@@ -5,10 +5,10 @@ import { countBootDrives } from '../../core/disks/boot-drives.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import {
   isHostIn,
-  parseIpv4,
   parseSubnet,
   type Ipv4,
   type Subnet,
+  parseAddresses,
 } from '../../base/network/ipv4.ts'
 import { profileInForce } from '../../core/netboot/profiles/profile.ts'
 import { admissions, bootFiles, machines, storedBinaries } from '../../core/records/keyspace.ts'
@@ -42,16 +42,15 @@ export interface StoreClusterOptions {
   readonly kernelArguments?: readonly string[]
 }
 
-const parseAll = (addresses: readonly string[]): readonly Ipv4[] =>
-  addresses.flatMap((address) => parseIpv4(address) ?? [])
-
 /**
  * The addresses that DHCP must not assign. The `bootAddresses` of a restricted worker (a less trusted machine that may
  * never vote) are ignored. The worker writes its own record, so it could block addresses by listing them there.
  */
 const reservedAddressesOf = (records: readonly MachineRecord[]): readonly Ipv4[] =>
   records.flatMap(({ address, status, roleCeiling, bootAddresses = [] }) =>
-    status === 'left' ? [] : parseAll([address, ...(roleCeiling === 'voter' ? bootAddresses : [])]),
+    status === 'left'
+      ? []
+      : parseAddresses([address, ...(roleCeiling === 'voter' ? bootAddresses : [])]),
   )
 
 /** The subnets on which these machines serve DHCP now. */
@@ -115,11 +114,11 @@ export function watchBootCluster(options: StoreClusterOptions): StoreCluster {
     addresses = reservedAddressesOf(all)
     // Only boot addresses count as this cluster's DHCP servers. An operator may run dnsmasq on a machine's
     // other addresses.
-    servers = trusted.flatMap(({ bootAddresses = [] }) => parseAll(bootAddresses))
+    servers = trusted.flatMap(({ bootAddresses = [] }) => parseAddresses(bootAddresses))
     dhcpSubnets = dhcpSubnetsOf(trusted)
     bootNodes = trusted
       .filter(({ status }) => status === 'ready')
-      .map(({ id, bootAddresses = [] }) => ({ id, addresses: parseAll(bootAddresses) }))
+      .map(({ id, bootAddresses = [] }) => ({ id, addresses: parseAddresses(bootAddresses) }))
     joinHosts = joinHostsOf(trusted)
   })
   const admitted = new RecordView(admissions, () => undefined)

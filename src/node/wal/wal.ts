@@ -18,13 +18,7 @@
  */
 import type { JangadaError } from '../../base/errors.ts'
 import { type Index, index as toIndex, noMember, term as toTerm } from '../../base/ids.ts'
-import type {
-  ConfState,
-  Entry,
-  HardState,
-  RestoredState,
-  SnapshotRef,
-} from '../../core/raft/types.ts'
+import type { Entry, HardState, RestoredState, SnapshotRef } from '../../core/raft/types.ts'
 import { type Disk, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { AppendRequest } from './append-request.ts'
 import {
@@ -43,6 +37,7 @@ import { walPaths, type WalPaths } from './paths.ts'
 import type { Replay } from './replay.ts'
 import { createSegment, firstFrameOffset } from './segment.ts'
 import { type SnapshotReading, SnapshotFiles, type SnapshotReceiver } from './snapshots.ts'
+import { emptyConfig } from '../../core/raft/config.ts'
 
 export interface WalOptions {
   /** The path of the log directory below the disk's root. */
@@ -71,14 +66,7 @@ export interface OpenedWal {
   readonly repairs: readonly string[]
 }
 
-const noMembers: ConfState = {
-  voters: [],
-  outgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
-}
-const noSnapshot: SnapshotRef = { index: toIndex(0), term: toTerm(0), config: noMembers }
+const noSnapshot: SnapshotRef = { index: toIndex(0), term: toTerm(0), config: emptyConfig }
 
 /**
  * Returns the identity of the log in `directory`, or undefined when the directory has no log. A member that

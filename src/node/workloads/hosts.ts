@@ -11,7 +11,7 @@ import { clusterSettings, hosts, services } from '../../core/records/keyspace.ts
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { HostRecord } from '../../core/records/schemas/certificate.ts'
 import { proxySettingsOf } from '../../core/records/settings.ts'
-import type { Compare, Operation } from '../../core/store/types.ts'
+import type { Compare, Transaction } from '../../core/store/types.ts'
 import { readClusterWithFiles } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type StoreContext, unchanged } from '../cluster-state/record-access.ts'
@@ -26,10 +26,7 @@ export const hostsMax = 1000
 type Caller = Pick<Permissions, 'limits'>
 type File = Pick<UnitFile, 'needs'> & { readonly overlay?: UnitFile['overlay'] | undefined }
 
-export interface HostClaims {
-  readonly compare: readonly Compare[]
-  readonly then: readonly Operation[]
-}
+export type HostClaims = Pick<Transaction, 'compare' | 'then'>
 
 /** The port of the proxy that the file publishes too, on all addresses of a machine or as a service port. */
 function sharedPortOf({ overlay, needs }: File, settings: ClusterSettingsRecord | undefined) {

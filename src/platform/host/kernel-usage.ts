@@ -5,12 +5,13 @@
  * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop.
  * The reads occupy only one thread, which leaves the others free for writes to the Raft log.
  */
-import { access, readdir, stat } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
 import type { DiskUsage, MachineUsage, NetworkUsage, ResourceUsage } from '../../ports/usage.ts'
 import { readKernelFile } from './kernel-files.ts'
 import { readHostMemory } from './memory.ts'
+import { fileExists } from '../files/file-tree.ts'
 
 /** A container id. Engines put it into the names of a container's cgroups, whatever the parent cgroup is. */
 const idPattern = /[0-9a-f]{64}/
@@ -147,7 +148,7 @@ export async function readMachineUsage(root: string): Promise<MachineUsage | und
  * recognised by its files: in v2 it lacks `memory.current`, and in v1 it is the only cgroup with `release_agent`.
  */
 async function readEnclosingCgroups(root: string): Promise<ResourceUsage | undefined> {
-  const has = (name: string): Promise<boolean> => exists(path.join(root, 'sys/fs/cgroup', name))
+  const has = (name: string): Promise<boolean> => fileExists(path.join(root, 'sys/fs/cgroup', name))
   if (await has('memory.current')) return readCgroups(cgroupsOf(root, '0::/'))
   if (await has('cpuacct/release_agent')) return undefined
   return readCgroups(cgroupsOf(root, '1:cpuacct,memory,blkio:/'))
@@ -223,7 +224,7 @@ async function readDisks(root: string): Promise<DiskUsage> {
   const usage = { readBytes: 0, writtenBytes: 0 }
   for (const name of await namesIn(path.join(root, 'sys/block'))) {
     const directory = path.join(root, 'sys/block', name)
-    if (!(await exists(`${directory}/device`))) continue
+    if (!(await fileExists(`${directory}/device`))) continue
     const fields = (await readText(`${directory}/stat`)).trim().split(/\s+/)
     usage.readBytes += Number(fields[2] ?? 0) * sectorBytes
     usage.writtenBytes += Number(fields[6] ?? 0) * sectorBytes
@@ -255,7 +256,7 @@ async function readExternalLinks(root: string): Promise<readonly Link[]> {
   const links = (await readLinks(root, 'self')).filter(({ name }) => !virtualLink.test(name))
   const cards: Link[] = []
   for (const link of links) {
-    if (await exists(path.join(root, 'sys/class/net', link.name, 'device'))) cards.push(link)
+    if (await fileExists(path.join(root, 'sys/class/net', link.name, 'device'))) cards.push(link)
   }
   return cards.length > 0 ? cards : links
 }
@@ -272,12 +273,6 @@ const sumLinks = (links: readonly Link[]): NetworkUsage | undefined =>
 /** The sum of the numbers that `pattern` captures. */
 const sumOf = (text: string, pattern: RegExp): number =>
   [...text.matchAll(pattern)].reduce((sum, [, digits]) => sum + Number(digits), 0)
-
-const exists = (file: string): Promise<boolean> =>
-  access(file).then(
-    () => true,
-    () => false,
-  )
 
 const namesIn = (directory: string): Promise<string[]> => readdir(directory).catch(() => [])
 

@@ -1,4 +1,5 @@
 /** The images of a container engine, and the disk that they are on. Part of `ports/Containers`. */
+import type { FileSystemSpace } from '../../base/machines/usage.ts'
 import type { ImageFacts } from '../../base/units/engine-facts.ts'
 import type { Architecture } from '../../base/machines/architecture.ts'
 
@@ -63,15 +64,7 @@ export interface RegistryImage {
   readonly architectures: readonly Architecture[]
 }
 
-export interface DiskSpace {
+export interface DiskSpace extends FileSystemSpace {
   /** The path on the machine. */
   readonly path: string
-  /** Excludes the space that the file system reserves for itself, as `df` does. Above 0. */
-  readonly totalBytes: number
-  /** Invariant: 0 <= `freeBytes` <= `totalBytes`. */
-  readonly freeBytes: number
-  /** 0 on file systems that create inodes on demand. */
-  readonly totalInodes: number
-  /** Invariant: 0 <= `freeInodes` <= `totalInodes`. */
-  readonly freeInodes: number
 }

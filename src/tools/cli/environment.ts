@@ -3,7 +3,7 @@
  * only a part.
  */
 import type { Architecture } from '../../base/machines/architecture.ts'
-import type { ImageManifest } from '../../base/machines/image-manifest.ts'
+import type { ImageManifest, PackOptions } from '../../base/machines/image-manifest.ts'
 import type { ResultFile } from '../../base/units/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
 import type { InspectConfig, LocalCheck } from '../../daemon/machine/inspect.ts'
@@ -138,7 +138,7 @@ export interface CliEnvironment {
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
   /** Rejects like `packImage` of `tools/image`. Also rejects when `signal` aborts. */
-  readonly imagePack: (options: ImagePackOptions) => Promise<BuiltImage>
+  readonly imagePack: (options: PackOptions) => Promise<BuiltImage>
   readonly offline: () => Promise<OfflineAccess>
 }
 
@@ -185,15 +185,6 @@ export interface ImageBuildOptions {
   readonly cacheDirectory: string | undefined
   readonly refresh: boolean
   readonly onProgress: (line: string) => void
-}
-
-export interface ImagePackOptions {
-  readonly name: string
-  readonly kernel: string
-  readonly initramfs: string
-  readonly files: readonly string[]
-  readonly kernelArguments: string
-  readonly output: string
 }
 
 export interface BuiltImage {

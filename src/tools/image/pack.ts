@@ -10,22 +10,12 @@ import {
   imageFormat,
   type ImageManifest,
   parseImageManifest,
+  type PackOptions,
 } from '../../base/machines/image-manifest.ts'
 import { digestOfFile, sha256OfText } from '../../platform/crypto/digest.ts'
 import { openFile, unreadableFileError } from '../../platform/files/file-tree.ts'
 import { withPartialFile } from '../../platform/files/partial-file.ts'
 import { writeArchive, writeChecksum } from './build.ts'
-
-export interface PackOptions {
-  readonly name: string
-  readonly kernel: string
-  readonly initramfs: string
-  /** Other files that the system downloads. */
-  readonly files: readonly string[]
-  /** Kernel arguments. `{{NAME}}` stands for the URL of the file with this name. */
-  readonly kernelArguments: string
-  readonly output: string
-}
 
 /**
  * Rejects with JGD_IMAGE_FORMAT if the image would not be bootable, and with JGD_USAGE if a file cannot be read or

@@ -10,9 +10,7 @@ import type { Options } from './options.ts'
 export interface DhcpPacket {
   /** 1 from a client, 2 from a server. */
   readonly op: 1 | 2
-  readonly hops: number
   readonly xid: number
-  readonly secs: number
   readonly flags: number
   readonly ciaddr: Ipv4
   readonly yiaddr: Ipv4
@@ -77,9 +75,7 @@ export function decodePacket(bytes: Uint8Array): Decoded {
     kind: 'packet',
     packet: {
       op,
-      hops: bytes[3] as number,
       xid: view.getUint32(4),
-      secs: view.getUint16(8),
       flags: view.getUint16(10),
       ciaddr: address(12),
       yiaddr: address(16),
@@ -118,7 +114,7 @@ function messageTypeOf(options: Options): MessageType | undefined {
   return messageTypeByCode.get(value[0] as number)
 }
 
-type Header = Omit<DhcpPacket, 'hops' | 'secs' | 'mac' | 'messageType' | 'options'>
+type Header = Omit<DhcpPacket, 'mac' | 'messageType' | 'options'>
 
 export interface PacketFields extends Header {
   /** ASCII, at most 63 characters. */

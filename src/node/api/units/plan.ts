@@ -21,7 +21,7 @@ import {
 } from '../../../core/placement/decisions.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
-import { parseUnitName } from '../../../core/units/names.ts'
+import { parseUnitName, isTemplate } from '../../../core/units/names.ts'
 import { unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import {
@@ -32,7 +32,7 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type PlanResponse, planResponseSchema, type PlanRow } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { isTemplate, stalenessOf } from '../rows.ts'
+import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {
   otherContentError,

@@ -35,10 +35,11 @@ import {
   type VisibleRecords,
 } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
+import { monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { templateCannotRunError, unknownUnitError } from '../../workloads/units/decisions.ts'
 import { withVerdicts } from './verdicts.ts'
+import { isTemplate } from '../../../core/units/names.ts'
 
 const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 

@@ -1,19 +1,14 @@
 /** The interface between a member and its log. `node/wal` implements it. */
-import type { AppendEffect, SnapshotRef } from '../../../core/raft/types.ts'
+import type { SnapshotRef } from '../../../core/raft/types.ts'
 import type { SnapshotReceiver } from '../../wal/snapshots.ts'
-
-/** The part of Raft's `AppendEffect` that is written to disk. It omits the messages that are sent after the write. */
-export type LogAppend = Pick<
-  AppendEffect,
-  'hardState' | 'truncateFrom' | 'entries' | 'snapshot' | 'mustSync'
->
+import type { AppendRequest } from '../../wal/append-request.ts'
 
 export interface MemberLog {
   /**
    * Resolves when the append is durable. Without `mustSync`, it may resolve earlier. Appends resolve in
    * order.
    */
-  append(append: LogAppend): Promise<void>
+  append(append: AppendRequest): Promise<void>
   /** Writes the state machine's snapshot; resolves when durable. */
   writeSnapshot(snapshot: SnapshotRef, pieces: Iterable<Uint8Array>): Promise<void>
   /** Reads the pieces of a snapshot that is in this log. */

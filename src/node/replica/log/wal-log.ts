@@ -6,14 +6,7 @@ import type { MemberLog } from './member-log.ts'
 
 export function walLog(wal: Wal): MemberLog {
   return {
-    append: ({ hardState, truncateFrom, entries, snapshot, mustSync }) =>
-      wal.append({
-        entries,
-        mustSync,
-        ...(hardState === undefined ? {} : { hardState }),
-        ...(truncateFrom === undefined ? {} : { truncateFrom }),
-        ...(snapshot === undefined ? {} : { snapshot }),
-      }),
+    append: (request) => wal.append(request),
     writeSnapshot: async (snapshot, pieces) => {
       await wal.writeSnapshot(snapshot, pieces)
       await wal.release(snapshot.index)

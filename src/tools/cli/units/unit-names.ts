@@ -1,7 +1,7 @@
 /** Resolves the names of units in a command line. */
 import { globMatches } from '../../../base/text/glob.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
+import { expandNames, withServiceSuffix, isTemplate } from '../../../core/units/names.ts'
 import { usageError } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -37,11 +37,6 @@ export const isQuadletFile = (path: string): boolean => path.endsWith(quadletSuf
 export function unitOfFile(path: string): string {
   const name = path.slice(path.lastIndexOf('/') + 1)
   return isQuadletFile(name) ? `${name.slice(0, -quadletSuffix.length)}.service` : name
-}
-
-const isTemplate = (name: string): boolean => {
-  const parsed = parseUnitName(name)
-  return parsed.ok && parsed.name.kind === 'template'
 }
 
 export const isPattern = (word: string): boolean => /[*?[]/.test(word)

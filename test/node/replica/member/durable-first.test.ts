@@ -5,17 +5,18 @@ import { SeededRandom } from '../../../support/random.ts'
 import { configOfVoters } from '../../../../src/core/raft/config.ts'
 import type { Message, Session } from '../../../../src/core/raft/types.ts'
 import { Store } from '../../../../src/core/store/store.ts'
-import type { LogAppend, MemberLog } from '../../../../src/node/replica/log/member-log.ts'
+import type { MemberLog } from '../../../../src/node/replica/log/member-log.ts'
 import { Member } from '../../../../src/node/replica/member/member.ts'
 import { entry } from '../../../core/raft/scripted-peers.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { seededEntropy } from '../../../sim/ports/entropy.ts'
 import { logTo } from '../../../sim/ports/logs-and-metrics.ts'
+import type { AppendRequest } from '../../../../src/node/wal/append-request.ts'
 
 const [self, other] = [memberId(1), memberId(2)] as const
 
 interface Write {
-  readonly append: LogAppend
+  readonly append: AppendRequest
   /** Completes the write: from now on its data is on the disk. */
   readonly becomeDurable: () => void
 }

@@ -6,7 +6,6 @@ import { serviceOf } from '../../../../base/units/services.ts'
 import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
-import { isTemplate } from '../../rows.ts'
 import { countHealths, healthOf } from '../health.ts'
 import type { Overview } from '../overview.ts'
 import type { PlacementReason, ProjectService, UnitPage } from '../views.ts'
@@ -14,6 +13,7 @@ import { rowsOf, type Service, serviceItem, serviceNamed } from './applications.
 import { graphsOf } from './graphs.ts'
 import { projectHistory, projectRevision, unitHistory } from './history.ts'
 import { instancesOf, latestEvents, mayRead, type PageSource } from './source.ts'
+import { isTemplate } from '../../../../core/units/names.ts'
 
 /**
  * The maximum number of units that one dashboard action, such as stop, may change. The browser sends one request per

@@ -15,17 +15,19 @@ import {
 } from '../../../../core/records/etcd-v2-keys.ts'
 import type { EtcdV2NodeRecord } from '../../../../core/records/schemas/etcd-v2.ts'
 import { etcdV2Nodes } from '../../../../core/records/keyspace.ts'
-import { type Compare, maxValueBytes, type Operation } from '../../../../core/store/types.ts'
+import {
+  type Compare,
+  maxValueBytes,
+  type Operation,
+  type Transaction,
+} from '../../../../core/store/types.ts'
 import { unchanged } from '../../../cluster-state/record-access.ts'
 import { V2Error } from './errors.ts'
 import { type DeleteAction, isDirectory, type StoredNode, type WriteAction } from './nodes.ts'
 import type { KeysRequest } from './request.ts'
 import { firstMissing, type Lookup, type Tree } from './tree.ts'
 
-interface Guarded {
-  readonly compare: readonly Compare[]
-  readonly then: readonly Operation[]
-}
+type Guarded = Pick<Transaction, 'compare' | 'then'>
 
 export interface Write extends Guarded {
   readonly action: WriteAction

@@ -14,11 +14,12 @@ import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../../cluster-state/record-access.ts'
 import { statesOf } from '../../fleet/states.ts'
 import type { Caller } from '../../route.ts'
-import { isTemplate, fleetCurrentStateOf } from '../../rows.ts'
+import { fleetCurrentStateOf } from '../../rows.ts'
 import { V2Error } from './errors.ts'
 import type { Listing, TreeNode } from './nodes.ts'
 import type { KeysRequest } from './request.ts'
 import { listedNodesMax, tooLargeListError } from './tree.ts'
+import { isTemplate } from '../../../../core/units/names.ts'
 
 const viewRoot: Path = ['_coreos.com']
 const registry: Path = [...viewRoot, 'fleet']
