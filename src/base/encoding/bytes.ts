@@ -145,3 +145,15 @@ export class GrowingBytes {
     this.#length = length
   }
 }
+
+/** Joins the chunks. Undefined as soon as they have more than `bytesMax` bytes. */
+export async function readAtMost(chunks: AsyncIterable<Uint8Array>, bytesMax: number) {
+  const parts: Uint8Array[] = []
+  let bytes = 0
+  for await (const part of chunks) {
+    bytes += part.length
+    if (bytes > bytesMax) return undefined
+    parts.push(part)
+  }
+  return concat(parts)
+}

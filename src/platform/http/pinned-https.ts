@@ -5,7 +5,7 @@
 import type { X509Certificate } from 'node:crypto'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { connect as tlsConnect, type TLSSocket } from 'node:tls'
-import { concat } from '../../base/encoding/bytes.ts'
+import { readAtMost } from '../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type {
   PinnedHttps,
@@ -125,16 +125,9 @@ export function exchange(
 
 /** Rejects with JGD_TOO_LARGE if the body is longer than `bytesMax`. */
 export async function readBody(response: IncomingMessage, bytesMax: number): Promise<Uint8Array> {
-  const parts: Uint8Array[] = []
-  let bytes = 0
-  for await (const part of response as AsyncIterable<Uint8Array>) {
-    bytes += part.length
-    if (bytes > bytesMax) {
-      throw new JangadaError('JGD_TOO_LARGE', `the response has more than ${bytesMax} bytes`)
-    }
-    parts.push(part)
-  }
-  return concat(parts)
+  const body = await readAtMost(response, bytesMax)
+  if (body !== undefined) return body
+  throw new JangadaError('JGD_TOO_LARGE', `the response has more than ${bytesMax} bytes`)
 }
 
 function headersOf(response: IncomingMessage): Record<string, string> {

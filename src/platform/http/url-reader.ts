@@ -3,6 +3,7 @@ import type { LookupAddress } from 'node:dns'
 import type { IncomingMessage } from 'node:http'
 import type { LookupFunction } from 'node:net'
 import { callbackify } from 'node:util'
+import { readAtMost } from '../../base/encoding/bytes.ts'
 import {
   bodyBytesMax,
   type ReadResult,
@@ -47,17 +48,12 @@ async function get(
   })
   try {
     if (response.statusCode !== 200) return failed(`HTTP ${response.statusCode}`)
-    const chunks: Buffer[] = []
-    let bytes = 0
-    for await (const chunk of response as AsyncIterable<Buffer>) {
-      bytes += chunk.length
-      if (bytes > bodyBytesMax) return failed(`the response has more than ${bodyBytesMax} bytes`)
-      chunks.push(chunk)
-    }
+    const body = await readAtMost(response, bodyBytesMax)
+    if (body === undefined) return failed(`the response has more than ${bodyBytesMax} bytes`)
     // A body without a length ends when its connection closes. The timeout closes the connection too, so a cut-off body
     // would otherwise look complete.
     options.signal.throwIfAborted()
-    return { kind: 'body', text: Buffer.concat(chunks).toString() }
+    return { kind: 'body', text: Buffer.from(body).toString() }
   } finally {
     response.destroy()
   }

@@ -2,6 +2,7 @@
  * The API client that the commands use. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
+import { readAtMost, fromUtf8 } from '../../base/encoding/bytes.ts'
 import { parseJson } from '../../base/encoding/parse-json.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/response-schemas.ts'
@@ -133,17 +134,9 @@ const bodyOf = (body: object): NonNullable<ClientRequest['body']> =>
     : { kind: 'json', value: body }
 
 async function readAll({ chunks }: ClientResponse): Promise<string> {
-  const parts: string[] = []
-  const decoder = new TextDecoder()
-  let bytes = 0
-  for await (const chunk of chunks) {
-    bytes += chunk.length
-    if (bytes > responseBytesMax) {
-      throw new JangadaError('JGD_TOO_LARGE', 'the response of the node is larger than 256 MiB')
-    }
-    parts.push(decoder.decode(chunk, { stream: true }))
-  }
-  return parts.join('')
+  const body = await readAtMost(chunks, responseBytesMax)
+  if (body !== undefined) return fromUtf8(body)
+  throw new JangadaError('JGD_TOO_LARGE', 'the response of the node is larger than 256 MiB')
 }
 
 /**

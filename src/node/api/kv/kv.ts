@@ -4,7 +4,7 @@
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
-import { concat } from '../../../base/encoding/bytes.ts'
+import { readAtMost } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { faultOfRange, faultOfTransaction } from '../../../core/store/check.ts'
 import {
@@ -320,22 +320,15 @@ async function put(
   const selection = selectionOf(query)
   if (selection.rangeEnd !== undefined) throw badRequest('put needs one key: ?key=KEY')
   const upload = asByteStream(body)
-  const value = upload === undefined ? valueOf(body.value, body.encoding) : await readAll(upload)
+  const value =
+    upload === undefined
+      ? valueOf(body.value, body.encoding)
+      : await readAtMost(upload, maxValueBytes)
+  if (value === undefined) throw valueTooLargeError()
   const lease = upload === undefined ? (body.lease ?? query.lease) : query.lease
   const operation = { kind: 'put', key: selection.key, value } as const
   const then = [lease === undefined ? operation : { ...operation, lease }]
   return { revision: (await commit(context, { compare: [], then, otherwise: [] })).revision }
-}
-
-async function readAll(upload: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
-  const parts: Uint8Array[] = []
-  let bytes = 0
-  for await (const part of upload) {
-    bytes += part.length
-    if (bytes > maxValueBytes) throw valueTooLargeError()
-    parts.push(part)
-  }
-  return concat(parts)
 }
 
 async function compareAndSwap(

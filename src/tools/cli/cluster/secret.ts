@@ -1,4 +1,4 @@
-import { concat, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
+import { toBase64, utf8, readAtMost } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import type { SecretRow, StoredSecret } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
@@ -104,16 +104,10 @@ async function readValue(
   }
   const chunks =
     file === undefined ? terminal.read(signal) : (await environment.openFile(file)).chunks
-  const parts: Uint8Array[] = []
-  let bytes = 0
-  for await (const part of chunks) {
-    parts.push(part)
-    bytes += part.length
-    if (bytes <= valueBytesMax) continue
+  const value = await readAtMost(chunks, valueBytesMax)
+  if (value === undefined)
     throw new JangadaError('JGD_TOO_LARGE', `a secret has at most ${valueBytesMax} bytes`)
-  }
-  if (bytes === 0) throw usageError('the value is empty')
-  const value = concat(parts)
+  if (value.length === 0) throw usageError('the value is empty')
   if (value.indexOf(newline) === value.length - 1) {
     stderr('jangada: the value ends with a newline, which is stored too; "printf %s" prints none\n')
   }
