@@ -21,28 +21,13 @@ import { HostUnitRecords } from '../platform/host-units/records.ts'
 import { SystemdHostUnits } from '../platform/host-units/systemd-host-units.ts'
 import { KernelOverlay } from '../platform/overlay/device.ts'
 import { resultDirectories } from '../platform/files/result-directories.ts'
-import type { SocketServer } from '../ports/engine/cluster-socket.ts'
-import type { Containers } from '../ports/engine/containers.ts'
 import type { Images } from '../ports/engine/images.ts'
-import type { HostUnits } from '../ports/host/host-units.ts'
-import type { Networks } from '../ports/engine/networks.ts'
-import type { Volumes } from '../ports/engine/volumes.ts'
-import type { OverlayDevice } from '../ports/network/overlay.ts'
 import type { RegistryCredentials } from '../ports/engine/registry-auth.ts'
-import type { ResultDirectories } from '../ports/files/result-directories.ts'
 import type { UpConfig } from './config.ts'
 import { SystemVolumeStore } from '../platform/volumes/volume-store.ts'
-import type { VolumeStore } from '../ports/engine/volume-store.ts'
+import type { EnginePorts } from '../node/agent/agent-options.ts'
 
-export interface EngineAccess {
-  readonly containers: Containers
-  readonly hostUnits: HostUnits
-  readonly networks: Networks
-  readonly volumes: Volumes
-  readonly volumeStore: VolumeStore
-  readonly socketServer: SocketServer
-  readonly overlay: OverlayDevice
-  readonly resultDirectories: ResultDirectories
+export interface EngineAccess extends EnginePorts {
   readonly agentBlobs: AgentBlobs
   readonly builds: Builds
   readonly peerImages: PeerImages

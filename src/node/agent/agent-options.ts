@@ -49,22 +49,25 @@ export type OwnFacts = Pick<
   | 'hasSystemd'
 >
 
-export interface AgentOptions extends Pick<
-  MachineConditionsOptions,
-  'stateDiskSpace' | 'foreignDhcpServer'
-> {
-  readonly machineId: MachineId
-  readonly clusterId: ClusterId
-  readonly store: StoreAccess
+/** The parts of a machine that run units. */
+export interface EnginePorts {
   readonly containers: Containers
   readonly hostUnits: HostUnits
   readonly networks: Networks
   readonly volumes: Volumes
   readonly volumeStore: VolumeStore
-  /** See `VolumeAgent.reinstall`. */
-  readonly reinstallVolume?: (volume: string) => Promise<void>
   readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
+  readonly resultDirectories: ResultDirectories
+}
+
+export interface AgentOptions
+  extends EnginePorts, Pick<MachineConditionsOptions, 'stateDiskSpace' | 'foreignDhcpServer'> {
+  readonly machineId: MachineId
+  readonly clusterId: ClusterId
+  readonly store: StoreAccess
+  /** See `VolumeAgent.reinstall`. */
+  readonly reinstallVolume?: (volume: string) => Promise<void>
   readonly floatingDevice: FloatingDevice
   readonly names: NameService
   readonly blobs: AgentBlobs
@@ -102,7 +105,6 @@ export interface AgentOptions extends Pick<
   readonly proxyFiles: SecretFiles
   /** This node's port for plain HTTP. */
   readonly plainPort: number
-  readonly resultDirectories: ResultDirectories
   readonly jobReports: JobReports
   /** Called when another machine runs with this machine's identity. This process must then exit. */
   readonly onDuplicateIdentity: () => void

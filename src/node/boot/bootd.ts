@@ -10,14 +10,13 @@ import type { BootLink } from './bindings.ts'
 import type { BootsInProgress } from './boots-in-progress.ts'
 import { Downloads } from './downloads.ts'
 import { type DhcpServer, openDhcpServer, type DhcpServerOptions } from './dhcp-server.ts'
-import { bootRoutes, type BootHttpOptions } from './http.ts'
-import type { BootRoutes } from './http.ts'
+import { bootRoutes, type BootHttpOptions, type BootRoutes } from './http.ts'
 import type { OnBootStep } from '../../core/netboot/boots/step.ts'
-import { openTftpServer } from './tftp-server.ts'
+import { openTftpServer, type TftpServerOptions } from './tftp-server.ts'
 
 export interface BootdOptions extends Omit<
-  DhcpServerOptions & BootHttpOptions,
-  'link' | 'links' | 'downloads'
+  DhcpServerOptions & TftpServerOptions & BootHttpOptions,
+  'link' | 'links' | 'files' | 'downloads'
 > {
   readonly boots: BootsInProgress
   /**

@@ -21,7 +21,7 @@ import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/networ
 import { unspecified } from '../../base/network/ipv4.ts'
 import type { Ipv4 } from '../../base/network/ipv4.ts'
 import { assertNever, assertPresent } from '../../base/assert.ts'
-import type { DatagramSocket, Datagrams, Endpoint } from '../../ports/network/datagrams.ts'
+import type { DatagramSocket, Endpoint } from '../../ports/network/datagrams.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { BindRequest, Bindings, BootCluster } from './bindings.ts'
@@ -34,7 +34,6 @@ import type { OnForeignServer } from './dhcp-mode.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 
 export interface DhcpServerOptions extends Omit<DhcpModeOptions, 'bootNodeAddresses'> {
-  readonly datagrams: Pick<Datagrams, 'open'>
   readonly log: Log
   readonly metrics: Metrics
   readonly bindings: Bindings

@@ -48,7 +48,7 @@ export class SlotUpdates {
   #stored: ImageIdentity | undefined
   /** The image that `prepare` has stored for an upgrade. */
   #prepared: ImageIdentity | undefined
-  /** Runs `change` after all earlier changes of the slots have ended. */
+  /** Serializes the changes of the slots. */
   readonly #change = serialQueue()
 
   constructor(options: SlotUpdatesOptions) {

@@ -136,9 +136,9 @@ export interface CliEnvironment {
   ) => Promise<{ readonly sha256: string; readonly size: number }>
   /** Undefined when the file is not an archive. Rejects when it cannot be read. May reject with JGD_IMAGE_FORMAT. */
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
-  readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
+  readonly imageBuild: (options: ImageBuildOptions) => Promise<CheckedFile>
   /** Rejects like `packImage` of `tools/image`. Also rejects when `signal` aborts. */
-  readonly imagePack: (options: PackOptions) => Promise<BuiltImage>
+  readonly imagePack: (options: PackOptions) => Promise<CheckedFile>
   readonly offline: () => Promise<OfflineAccess>
 }
 
@@ -187,7 +187,7 @@ export interface ImageBuildOptions {
   readonly onProgress: (line: string) => void
 }
 
-export interface BuiltImage {
+export interface CheckedFile {
   readonly path: string
   readonly sha256: string
   readonly size: number

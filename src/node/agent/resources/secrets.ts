@@ -45,7 +45,7 @@ export class UnitSecrets {
   readonly #lastValues = new Map<string, Values>()
   /** The units that still need their secret files: those that are placed here or have a container. */
   #needed: Pick<ReadonlySet<string>, 'has'> | undefined
-  /** The latest change to the files. Each change waits for the previous one. Never rejects. */
+  /** Serializes the changes to the files. */
   readonly #change = serialQueue()
 
   constructor(options: UnitSecretsOptions) {

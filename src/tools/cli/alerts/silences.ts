@@ -67,13 +67,8 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listSilences()
-    printList(
-      args,
-      response,
-      columns(args.environment.wallMs()),
-      response.silences,
-      'no alert is silenced',
-    )
+    const emptyMessage = 'no alert is silenced'
+    printList(args, response, columns(args.environment.wallMs()), response.silences, emptyMessage)
   },
 })
 

@@ -46,13 +46,8 @@ const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listCertificates()
-    printList(
-      args,
-      response,
-      columns,
-      rowsOf(response),
-      'no host names and no certificates\nnext: jangada docs certificates',
-    )
+    const emptyMessage = 'no host names and no certificates\nnext: jangada docs certificates'
+    printList(args, response, columns, rowsOf(response), emptyMessage)
   },
 })
 

@@ -255,12 +255,7 @@ export const ls = defineCommand({
       },
       { name: 'status', cell: countsText },
     ]
-    printList(
-      args,
-      response,
-      columns,
-      response.projects,
-      'The cluster has no projects. To create one: jangada compose up',
-    )
+    const emptyMessage = 'The cluster has no projects. To create one: jangada compose up'
+    printList(args, response, columns, response.projects, emptyMessage)
   },
 })

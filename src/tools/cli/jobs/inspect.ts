@@ -126,12 +126,7 @@ export const interruptions = defineCommand({
   builder: (yargs) => yargs.positional('job', jobPositional).options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listJobInterruptions(args.job)
-    printList(
-      args,
-      response,
-      interruptionColumns,
-      response.interruptions,
-      'no instance was interrupted',
-    )
+    const emptyMessage = 'no instance was interrupted'
+    printList(args, response, interruptionColumns, response.interruptions, emptyMessage)
   },
 })

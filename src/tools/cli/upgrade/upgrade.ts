@@ -16,6 +16,7 @@ import { countText, durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { duration, tableOptions, text, words } from '../options.ts'
 import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
+import type { CheckedFile } from '../environment.ts'
 
 type MachineRow = UpgradeResponse['machines'][number]
 
@@ -105,12 +106,6 @@ const start = defineCommand({
     return upgradeBinaries(args, files)
   },
 })
-
-interface CheckedFile {
-  readonly path: string
-  readonly sha256: string
-  readonly size: number
-}
 
 type StartArguments = GlobalArguments &
   TableArguments & {
