@@ -41,10 +41,7 @@ export interface UnitNetworksOptions {
 
 export class UnitNetworks {
   readonly #options: UnitNetworksOptions
-  /**
-   * The latest change. Changes run one after the other, because the units of a group create the same networks. Never
-   * rejects.
-   */
+  /** Changes run one after the other, because the units of a group create the same networks. */
   readonly #change = serialQueue()
 
   constructor(options: UnitNetworksOptions) {

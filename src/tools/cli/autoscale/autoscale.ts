@@ -15,8 +15,8 @@ import {
   printResult,
   printTable,
   printList,
+  type TableArguments,
 } from '../output.ts'
-import type { TableArguments } from '../output.ts'
 import { set } from './set.ts'
 import { metricsText, readingColumns, targetPositional, templateOf } from './targets.ts'
 

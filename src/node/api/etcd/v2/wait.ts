@@ -65,7 +65,6 @@ export class Waits {
    * for would delay heartbeats.
    */
   readonly #slices: TimeSlices
-  /** Resolves when the work that was last queued with `#inTurn` has ended. Never rejects. */
   readonly #enqueue = serialQueue()
 
   constructor(context: StoreContext) {
