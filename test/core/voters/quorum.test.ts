@@ -2,7 +2,7 @@ import t from 'tap'
 import { SeededRandom } from '../../support/random.ts'
 import { CommitTimes } from '../../../src/core/voters/commit-times.ts'
 import { describeQuorum, type QuorumMember } from '../../../src/core/voters/quorum.ts'
-import { majorityOf, toleratedFailures } from '../../../src/core/voters/view.ts'
+import { majorityOf } from '../../../src/core/voters/view.ts'
 import { Cluster } from '../raft/cluster.ts'
 
 const table = [

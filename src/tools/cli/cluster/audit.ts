@@ -4,7 +4,7 @@ import { agoText, idText } from '../format.ts'
 import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
-import { cellsOf, type Column, formatColumns, printTable, printList } from '../output.ts'
+import { cellsOf, type Column, formatColumns, printList, type TableArguments } from '../output.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
@@ -111,7 +111,7 @@ export const audit = defineCommand({
   },
 })
 
-type AuditArguments = Parameters<typeof printTable>[0] & { readonly json?: boolean | undefined }
+type AuditArguments = TableArguments & { readonly json?: boolean | undefined }
 
 /** Requests and prints new entries, until the user presses Ctrl-C. */
 async function followEntries(
