@@ -62,3 +62,13 @@ t.test('a unit asks for a wider range if no subnet is left for its machine', asy
   await setRange('10.192.0.0/19')
   t.ok(await runsOn(5))
 })
+
+t.test('the peers are not computed again while none of them changes', async (t) => {
+  const { cluster, runsOn } = await startInRange('10.192.0.0/19')
+  t.ok(await runsOn(5))
+  await cluster.runFor(2000)
+  const { overlay } = cluster.machines[4]!
+  const before = overlay.tables!
+  t.ok(await cluster.runUntil(() => overlay.tables !== before, timeoutMs))
+  t.equal(overlay.tables!.peers, before.peers)
+})

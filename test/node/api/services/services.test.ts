@@ -1,6 +1,7 @@
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { readUnit } from '../../../../src/node/cluster-state/units.ts'
+import { makeTestCluster } from '../../../tools/cli/fixture.ts'
 import { judge } from '../dashboard/sample-shop.ts'
 import { ids, machine, makeNode, placement, putUnitState, unitFile } from '../fixture.ts'
 import { newTokenOptions } from '../jobs/fixture.ts'
@@ -55,8 +56,7 @@ t.test('a unit has addresses only while it serves, and not for a monitor token',
 })
 
 t.test('brief responses leave out units, but no revision and no count', async (t) => {
-  const node = await makeNode()
-  node.store.put(machine(ids.n2, 'n2'))
+  const { node, jangada } = await makeTestCluster(t)
   for (const [image, from, to] of [
     ['old', 1, 2000],
     ['new', 999, 999],
@@ -75,9 +75,14 @@ t.test('brief responses leave out units, but no revision and no count', async (t
   const [web] = (await node.ask('GET', '/v1/services?units=true&brief=true')).value.services
   t.has(web, { hasMoreUnits: true, units: [1, 1, 1, 2].map((revision) => ({ revision })) })
   t.equal(web.units.length, 4)
+  t.match((await jangada('ps')).out, ' n2,... ')
   const full = (await node.ask('GET', '/v1/status')).value
   t.same((await node.ask('GET', '/v1/status?brief=true')).value, { ...full, units: [] })
   const limits = await newTokenOptions(node, { scope: 'read', units: ['db*'] })
   const limited = await node.ask('GET', '/v1/status?brief=true', undefined, limits)
-  t.has(limited.value.machines, [{ units: 0 }], 'a limited token counts only its own units')
+  t.has(
+    limited.value.machines,
+    [{ units: 0 }, { units: 0 }],
+    'a limited token counts only its own units',
+  )
 })

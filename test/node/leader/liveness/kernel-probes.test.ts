@@ -48,3 +48,20 @@ t.test('a reboot is no pause, even if the machine registers before its heartbeat
 t.test('the time before the election is no part of a pause', async (t) => {
   t.equal(await pauseMsAfterSilence('first', 400), 19_600)
 })
+
+t.test('machines that respond are probed again at 50 a second, all together', async (t) => {
+  let [nowMs, count] = [0, 0]
+  const store = { member: { status: () => ({ config: { voters: [] } }) }, knownMembers: () => [] }
+  const probes = new KernelProbes({
+    context: { clock: { monotonicMs: () => nowMs }, store },
+    connections: () => ({ probeKernel: async () => (count += 1) > 0 }),
+    table: new HeartbeatTable(),
+    bootIdentities: new BootIdentities(() => 3000),
+  } as unknown as KernelProbesOptions)
+  const late = Array.from({ length: 100 }, (_, at) => machineId(String(at).padStart(32, 'a')))
+  for (; nowMs < 10_000; nowMs += 25) {
+    probes.probe(new Set(late))
+    await new Promise(setImmediate)
+  }
+  t.equal(count, 500)
+})

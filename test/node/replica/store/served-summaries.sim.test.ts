@@ -5,9 +5,13 @@ import { machines } from '../../../../src/core/records/keyspace.ts'
 import { machineSummaries } from '../../../../src/core/records/summaries.ts'
 import type { EventBatch } from '../../../../src/core/store/types.ts'
 import { ServedSummaries } from '../../../../src/node/replica/store/served-summaries.ts'
-import { startCluster, write } from '../../../sim/helpers/cluster-helpers.ts'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
+import { write } from '../../../sim/helpers/cluster-helpers.ts'
 
-const cluster = await startCluster(3)
+const shape = { machines: 4, voters: 3, workers: 1 } as const
+const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+t.ok(await cluster.start())
 const { store, machine } = cluster.leader!
 const served = new ServedSummaries(store.member, machine.process!.clock)
 const id = 'e'.repeat(32)
@@ -87,4 +91,12 @@ t.test('a machine with many watches does not delay another', async (t) => {
   await cluster.runFor(100)
   t.equal(valuesOf(all.at(-1)!).length, 1)
   for (const stop of stops) stop.abort()
+})
+
+t.test('a worker gets only summaries, both in its list and in its watch', async (t) => {
+  await put({ name: 'watched' })
+  await cluster.runFor(100)
+  const known = cluster.machines[3]!.process!.core!.machines
+  t.equal(known.get(id)?.value.name, 'watched')
+  t.notOk(known.values.some((each) => 'cpus' in each))
 })
