@@ -115,17 +115,10 @@ import { Forwarder } from './wire/forwarder.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
 
-/** A heartbeat fails if the voter takes longer than this to relay the leader's response. */
-const heartbeatTimeoutMs = 1000
 const quorumTimeoutMs = 2000
 const identityTimeoutMs = 1000
 /** Long because a machine hashes its binary before its first response. */
 const upgradeTimeoutMs = 10_000
-/**
- * A heartbeat is recent for this long, which is several heartbeat intervals. After a longer silence, the machine may
- * have switched to sending its heartbeats to another voter.
- */
-const recentHeartbeatMs = 1000
 /**
  * How long `start` waits for the local replica. If reading the Raft log takes longer, everything else starts
  * meanwhile.
@@ -256,7 +249,7 @@ export class ClusterCore {
       connections,
       clock,
       log,
-      machineCount: () => this.machineCount,
+      machines: this.machines,
       onAddressSeen: (machine, address) => this.#addressBook.setLastSeenAddress(machine, address),
       handleAsLeader: () => this.#leaderControllers?.handleHeartbeats,
     })
@@ -528,6 +521,7 @@ export class ClusterCore {
       lastHeartbeat: {
         bootId,
         ageMs,
+        intervalMs: this.relay.deadlines.agentHeartbeatMs,
         hasEnded: announcedStop,
         address: this.#lastKnownAddress(machine),
       },
@@ -544,7 +538,9 @@ export class ClusterCore {
     const recorded = this.machine(machine)?.address
     const silentMs = this.#options.clock.monotonicMs() - (identity?.receivedMs ?? -Infinity)
     const [first, second] =
-      silentMs < recentHeartbeatMs ? [identity?.address, recorded] : [recorded, identity?.address]
+      silentMs < this.relay.deadlines.lostMs
+        ? [identity?.address, recorded]
+        : [recorded, identity?.address]
     return first ?? second ?? ''
   }
 
@@ -685,8 +681,7 @@ export class ClusterCore {
     // Of two copies, the leader keeps the one whose heartbeat comes first. That must be the one that passes the gate.
     const mayBeCopy = !this.#isRestart && this.#memberMachines().includes(this.#options.machineId)
     if (mayBeCopy && !this.#gate.hasOpened()) throw noQuorumError()
-    const call = (body: unknown) =>
-      calls.call('heartbeat.send', body, heartbeatTimeoutMs * timeScale(this.machineCount))
+    const call = (body: unknown) => calls.call('heartbeat.send', body, this.relay.deadlines.lostMs)
     return (await this.#heartbeats.send(calls, heartbeat, call)) as AgentHeartbeatResponse
   }
 
@@ -696,7 +691,8 @@ export class ClusterCore {
       ...this.#options,
       port: listen.port,
       isMember: () => this.#replica.store !== undefined,
-      msWithoutContact: () => clock.monotonicMs() - this.#leaderAnsweredMs,
+      msWithoutContact: () =>
+        (clock.monotonicMs() - this.#leaderAnsweredMs) / timeScale(this.machineCount),
       connect: (host) => this.connect(host),
     })
   }

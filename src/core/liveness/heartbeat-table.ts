@@ -115,10 +115,19 @@ export class HeartbeatTable {
   }
 }
 
-/** Compares heartbeats of one agent process by `sequence`, and all others by the time of their arrival. */
+/**
+ * Compares heartbeats of one agent process by `sequence`, and all others by the time of their arrival. A voter that announces
+ * the silence of a killed agent may know only an old `sequence`, so the arrival decides there too.
+ */
 function isNewer(status: HeartbeatStatus, atMs: number, other: Entry['status']): boolean {
   if (other === undefined) return true
   const { position } = status
+  const [silent, active] = status.silentUntilMs > 0 ? [status, other] : [other, status]
+  const isSilenceBehind =
+    silent.silentUntilMs > 0 &&
+    active.silentUntilMs === 0 &&
+    !isEarlier(active.position, silent.position)
   if (position.run !== other.position.run) return atMs > other.receivedAtMs
+  if (isSilenceBehind) return atMs >= other.receivedAtMs
   return position.sequence > other.position.sequence
 }

@@ -10,7 +10,7 @@
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
-import { deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
+import { type Deadlines, deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
 import {
   trackedMachinesMax,
   type HeartbeatAge,
@@ -20,6 +20,7 @@ import { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
+import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { MemberStore } from './store/member-store.ts'
@@ -38,11 +39,6 @@ import { notLeaderError } from './errors.ts'
 import { HeartbeatDecoder } from './repeated-heartbeats.ts'
 
 const relayIntervalMs = 50
-const urgentGapMs = 1000
-/**
- * How long a voter waits for the leader's verdicts. Agents send their next heartbeats well before this time is up.
- */
-const relayTimeoutMs = 1000
 /** `ages` leaves out heartbeats older than this, because they do not show whether a machine is alive. */
 const tableWindowMs = 60_000
 /**
@@ -50,6 +46,8 @@ const tableWindowMs = 60_000
  * agent to restart on a busy machine. The machine's containers keep running meanwhile.
  */
 const crashSilenceMs = 10_000
+/** An agent's spare voter gets a heartbeat about every 10 s. A connection that has had none for this long is merely unused. */
+const spareSilenceMsMax = 20_000
 /**
  * The maximum number of one machine's heartbeats that wait for the leader's verdict. Further ones are refused. An agent
  * has at most four, and a few more while it restarts.
@@ -88,8 +86,7 @@ export interface HeartbeatRelayOptions {
   readonly connections: () => PeerConnections
   readonly clock: Clock
   readonly log: Log
-  /** The number of machines that send heartbeats, as far as this machine knows. */
-  readonly machineCount: () => number
+  readonly machines: Pick<KnownMachines, 'readyCount' | 'items'>
   /** Called when another voter reports that `machine` reached it from `address`. */
   readonly onAddressSeen: (machine: string, address: string) => void
   /** Undefined while this member does not lead. */
@@ -118,9 +115,14 @@ export class HeartbeatRelay {
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
     this.#warnings = new TokenBucket(warningsPerSecond, 1, options.clock.monotonicMs())
+    // Lost machines count too: one that is cut off still has the deadline of the whole cluster.
     this.bootIdentities = new BootIdentities(() =>
-      fencingWaitMs(deadlines(options.machineCount()), 0),
+      fencingWaitMs(deadlines(options.machines.items.size), 0),
     )
+  }
+
+  get deadlines(): Deadlines {
+    return deadlines(this.#options.machines.readyCount)
   }
 
   methods(): CallMethods {
@@ -172,7 +174,7 @@ export class HeartbeatRelay {
     const { okAtMs = -Infinity } = this.#lastHeartbeats.get(machine) ?? {}
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, okAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
-    const isUrgent = heartbeat.reports.length > 0 || receivedAtMs - okAtMs > urgentGapMs
+    const isUrgent = heartbeat.reports.length > 0 || receivedAtMs - okAtMs > this.deadlines.lostMs
     const intervalStartMs = isUrgent ? this.#urgentRelayedMs : receivedAtMs
     this.#scheduleRelay(intervalStartMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
@@ -187,8 +189,7 @@ export class HeartbeatRelay {
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
    * this voter announces a pause in the heartbeats on the agent's behalf, so that no unit is moved while the agent
-   * restarts. If the agent is still alive, one of its next two heartbeats cancels the pause. It may take two,
-   * because the first can have the same sequence number as the announcement.
+   * restarts. If the agent is still alive, its next heartbeat cancels the pause.
    */
   onConnectionEnd(peer: PeerIdentity): void {
     const { machineId: machine } = peer
@@ -197,7 +198,7 @@ export class HeartbeatRelay {
     if (!isMachineId(machine) || last?.peer !== peer) return
     this.#lastHeartbeats.delete(machine)
     const { clock, log } = this.#options
-    if (clock.monotonicMs() - last.atMs > crashSilenceMs) return
+    if (clock.monotonicMs() - last.atMs > spareSilenceMsMax) return
     log.info(
       'an agent ended unexpectedly; its machine does not count as lost until the agent has had time to restart',
       { machine },
@@ -287,7 +288,11 @@ export class HeartbeatRelay {
     const machine = leader === noMember ? undefined : store.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#options.connections().callStreamTo(machine)
-    return (await calls.call('heartbeat.relay', { heartbeats }, relayTimeoutMs)) as RelayResponse
+    return (await calls.call(
+      'heartbeat.relay',
+      { heartbeats },
+      this.deadlines.lostMs,
+    )) as RelayResponse
   }
 
   #receiveRelayed(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {

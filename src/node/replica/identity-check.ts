@@ -23,16 +23,16 @@ const responseTimeoutMs = 1000
  */
 const shortTimeoutMs = 250
 /**
- * If a member received a heartbeat with this machine's current boot id within this time, only the process was
+ * If a member received a heartbeat with this machine's current boot id within this many intervals, only the process was
  * restarted. The check then does not wait for the other members.
  */
-const ownHeartbeatAgeMsMax = 2000
+const ownHeartbeatIntervals = 8
 const retryMs = 100
 /**
- * Three heartbeat intervals. An older heartbeat with a different boot id does not indicate a running copy. It came
+ * An older heartbeat with a different boot id does not indicate a running copy. It came
  * either from this machine before its reboot, or from a copy that is now off.
  */
-const staleHeartbeatAgeMs = 750
+const staleHeartbeatIntervals = 3
 /**
  * The maximum transit time of a heartbeat. If a heartbeat arrives more than this long after the check started, it was
  * sent during the check.
@@ -48,6 +48,8 @@ const bootIdSchema = Type.String({ maxLength: 128 })
 const lastHeartbeatSchema = Type.Object({
   bootId: bootIdSchema,
   ageMs: Type.Number({ minimum: 0 }),
+  /** The time between heartbeats. It depends on the size of the cluster, which a starting node does not know. */
+  intervalMs: Type.Number({ minimum: 0 }),
   /** True if the agent announced its stop. */
   hasEnded: Type.Boolean(),
   address: Type.String({ maxLength: 64 }),
@@ -135,7 +137,9 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
         details: { address: other.address },
       })
     }
-    const isSilent = heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)
+    const isSilent = heartbeats.every(
+      (each) => each.ageMs > staleHeartbeatIntervals * each.intervalMs,
+    )
     const rivals = rivalsIn(responses)
     const isUnused: boolean = isClaiming && isSilent && rivals.length === 0
     // A member that has not answered may just be starting or reconnecting, so it gets a second chance.
@@ -186,7 +190,8 @@ function askAll(
         (response) => {
           responses.push(response)
           const { lastHeartbeat: last, isLeader } = response
-          const isOurs = last?.bootId === bootId && last.ageMs < ownHeartbeatAgeMsMax
+          const isOurs =
+            last?.bootId === bootId && last.ageMs < ownHeartbeatIntervals * last.intervalMs
           settle((isRestart && isOurs) || (isLeader && last !== undefined))
         },
         () => settle(false),

@@ -37,7 +37,7 @@ export interface DiscoveryOptions {
   readonly machineId: string
   /** Only Raft members reply. That is enough, because a machine that reaches one member can find all other machines. */
   readonly isMember: () => boolean
-  /** The time since the leader last answered this machine. */
+  /** The time since the leader last answered this machine, divided by the cluster's `timeScale`. */
   readonly msWithoutContact: () => number
   /** Connects to the machine at this address. Resolves with its id. */
   readonly connect: (host: string) => Promise<string>

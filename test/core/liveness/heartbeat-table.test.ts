@@ -105,3 +105,14 @@ t.test('the table is bounded; the least recently updated entry is dropped first'
   t.equal(table.ages(trackedMachinesMax, Infinity).length, trackedMachinesMax)
   t.end()
 })
+
+t.test('a silence with an old sequence number lasts until a later heartbeat', async (t) => {
+  const table = new HeartbeatTable()
+  table.record(id(1), 100, status(90, 0))
+  table.record(id(1), 200, status(60, 10_200))
+  table.record(id(1), 100, status(90, 0))
+  t.equal(table.silentUntilMs(id(1)), 10_200)
+  table.record(id(1), 350, status(91, 0))
+  table.record(id(1), 200, status(60, 10_200))
+  t.equal(table.silentUntilMs(id(1)), 0)
+})

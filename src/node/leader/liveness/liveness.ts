@@ -6,7 +6,7 @@ import { memoize } from '../../../base/collections/memoize.ts'
 import { describeError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
-import { deadlines, fencingWaitMs } from '../../../core/liveness/deadlines.ts'
+import { deadlines, fencingWaitMs, timeScale } from '../../../core/liveness/deadlines.ts'
 import { areManyLate, decideLost, type MachineLiveness } from '../../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
 import {
@@ -212,9 +212,8 @@ export class LivenessController {
   reportedMember(machine: MachineId): number | undefined {
     const report = this.#reportedMembers.get(machine)
     const nowMs = this.#options.context.clock.monotonicMs()
-    return report === undefined || nowMs - report.sinceMs < memberReportMs
-      ? undefined
-      : report.memberId
+    const stableMs = memberReportMs * timeScale(this.#machines.items.size)
+    return report === undefined || nowMs - report.sinceMs < stableMs ? undefined : report.memberId
   }
 
   /** Call this when a Raft member has just been created on the machine: the id that it reported earlier is outdated. */
