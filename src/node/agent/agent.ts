@@ -442,6 +442,7 @@ export class Agent {
       machines: options.machines,
       onRegister: () => this.#registration.request(),
       onDuplicateIdentity: options.onDuplicateIdentity,
+      isGuarding: () => this.#fence.isGuarding,
       onAcknowledged: (sentMs) => this.#fence.extendDeadline(sentMs),
     })
   }

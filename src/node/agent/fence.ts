@@ -88,13 +88,17 @@ export class Fence {
     return new Set(this.#fenced.keys())
   }
 
+  get isGuarding(): boolean {
+    return this.#guarded.size > 0
+  }
+
   /** Moves the deadline. Called when a heartbeat that was sent at `sentMs` has been acknowledged. */
   extendDeadline(sentMs: number): void {
     this.#checkDeadline()
     const { fenceMs } = deadlines(this.#options.machines.readyCount)
     this.#deadlineMs = Math.max(this.#deadlineMs, sentMs + fenceMs)
     this.#isExpired = this.#options.clock.monotonicMs() >= this.#deadlineMs
-    if (this.#guarded.size > 0) this.#requestTask.request()
+    if (this.isGuarding) this.#requestTask.request()
   }
 
   /**

@@ -144,7 +144,7 @@ t.test('a short partition does not stop or move the unit', async (t) => {
 
 t.test('a lost machine that registers again just before its deadline keeps its unit', async (t) => {
   // The partition begins at different times between two heartbeats.
-  for (const delayMs of [0, 60, 120, 180]) {
+  for (const delayMs of [0, 25, 60, 120, 180]) {
     const { cluster, original } = await startWithUnits()
     await cluster.runFor(delayMs)
     cluster.network.partition([original.host], otherHosts(cluster, original))

@@ -40,14 +40,14 @@ import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 export const ownId = machineId('1'.repeat(32))
 export const cluster = clusterId('c'.repeat(32))
 
-const silentLog: Log = {
+export const silentLog: Log = {
   debug: () => undefined,
   info: () => undefined,
   warn: () => undefined,
   error: () => undefined,
   child: () => silentLog,
 }
-const ignoredMetrics: Metrics = {
+export const ignoredMetrics: Metrics = {
   count: () => undefined,
   gauge: () => undefined,
   observe: () => undefined,

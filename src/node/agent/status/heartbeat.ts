@@ -1,6 +1,7 @@
 /**
- * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to one voter. A second one
- * gets it too while the first is late, and always if the first is on this machine.
+ * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to one voter. A second one, the *spare*,
+ * gets it too while the first is late, and always if the first is on this machine. The next voter replaces a spare that
+ * acknowledges nothing, whether it is dead or has lost the leader.
  * The first heartbeat is sent as soon as the agent starts. It does not wait
  * for the engine or the store.
  */
@@ -45,6 +46,8 @@ export interface HeartbeatLoopOptions {
   /** The Raft member on this machine; 0 when there is none. */
   readonly memberId: () => number
   readonly machines: Pick<KnownMachines, 'readyCount'>
+  /** Whether units stop at the fencing deadline. */
+  readonly isGuarding: () => boolean
   /** Called when the leader does not consider this machine ready, so the agent must register it. */
   readonly onRegister: () => void
   /** Called when the leader reports that another machine with the same identity was already running. */
@@ -53,18 +56,15 @@ export interface HeartbeatLoopOptions {
   readonly onAcknowledged: (sentMs: number) => void
 }
 
-const targetsPerHeartbeat = 2
-/** The second voter gets a heartbeat this often, so that a failure of the first causes no storm of handshakes. */
+/** The spare gets a heartbeat this often, so that a failure of the first causes no storm of handshakes. */
 const keepConnectedEveryMs = 10_000
 /** After an election, the agents spread their reports over this time for each machine of the cluster. */
 const resendMsPerMachine = 10
-/** A voter that did not answer is avoided for this long, as long as other voters are available. */
-const avoidMs = 3_000
 /**
  * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until a pending one
  * is answered or fails.
  */
-const unansweredMax = 4
+const unansweredMax = { usual: 4, nearFencing: 12 }
 /**
  * A change triggers an early heartbeat, but at least this long must pass after the previous heartbeat. So the first
  * change is sent at once, and the changes that follow it are batched. A large cluster batches more.
@@ -78,23 +78,6 @@ export const stopNoticeTimeoutMsMin = 300
  * opens a new connection.
  */
 const announceStopAttempts = 3
-
-/**
- * The voters that get the next heartbeat: the one on this machine first, then the others in an order that
- * differs between machines, so that the load is spread. Voters for which `isAvoided` returns true come last.
- */
-export function chooseTargets(
-  targets: readonly HeartbeatTarget[],
-  ownMachine: MachineId,
-  isAvoided: (machine: MachineId) => boolean,
-): readonly HeartbeatTarget[] {
-  const rotated = spreadTargets(targets, ownMachine).filter(({ machine }) => machine !== ownMachine)
-  const preferred = rotated.filter(({ machine }) => !isAvoided(machine))
-  const avoided = rotated.filter(({ machine }) => isAvoided(machine))
-  // The records may contain two members on this machine: the previous one and its successor. Use only one of them.
-  const self = targets.filter(({ machine }) => machine === ownMachine).slice(0, 1)
-  return [...self, ...preferred, ...avoided].slice(0, targetsPerHeartbeat)
-}
 
 /** All targets, in an order that differs between machines. The one on this machine is last. */
 export function spreadTargets(
@@ -113,7 +96,9 @@ const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
 
 export class HeartbeatLoop {
   readonly #options: HeartbeatLoopOptions
-  readonly #avoidUntilMs = new Map<MachineId, number>()
+  #spare: MachineId | undefined
+  /** Since when the spare has got every heartbeat, and acknowledged none. */
+  #spareSilentSinceMs = Infinity
   readonly #unanswered = new Map<MachineId, number>()
   /** For each voter, when the last heartbeat that it has acknowledged was sent. */
   readonly #answeredSentMs = new Map<MachineId, number>()
@@ -147,7 +132,8 @@ export class HeartbeatLoop {
       const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
       const { agentHeartbeatMs } = deadlines(machines.readyCount)
-      const isWoken = await this.#sleeper.sleep(untilTickMs(clock, agentHeartbeatMs))
+      const everyMs = this.#isNearFencing ? agentHeartbeatMs / 4 : agentHeartbeatMs
+      const isWoken = await this.#sleeper.sleep(untilTickMs(clock, everyMs))
       if (!isWoken) continue
       await sleep(
         clock,
@@ -194,19 +180,36 @@ export class HeartbeatLoop {
     stopWaiting.abort()
   }
 
+  /** Just before units are fenced, all voters get frequent heartbeats, so that any contact with a leader saves them. */
+  get #isNearFencing(): boolean {
+    const { machines, clock, isGuarding } = this.#options
+    const { fenceMs } = deadlines(machines.readyCount)
+    const ageMs = clock.monotonicMs() - (this.#lastAckedSentAtMs ?? -Infinity)
+    return ageMs > 0.6 * fenceMs && ageMs < fenceMs && isGuarding()
+  }
+
   #targets(): readonly HeartbeatTarget[] {
     const { transport, machineId, machines, clock } = this.#options
+    const all = spreadTargets(transport.targets(), machineId)
+    const first = all.find(({ machine }) => machine === machineId) ?? all[0]
+    const others = all.filter(({ machine }) => machine !== first?.machine)
     const nowMs = clock.monotonicMs()
-    const isAvoided = (machine: MachineId): boolean =>
-      (this.#avoidUntilMs.get(machine) ?? -Infinity) > nowMs
-    const targets = chooseTargets(transport.targets(), machineId, isAvoided)
-    const [firstAgeMs = 0, secondAgeMs = 0] = targets.map(
-      ({ machine }) => nowMs - (this.#answeredSentMs.get(machine) ?? -Infinity),
-    )
-    const isLate = firstAgeMs > 1.9 * deadlines(machines.readyCount).agentHeartbeatMs
-    const needsSecond =
-      isLate || secondAgeMs > keepConnectedEveryMs || targets[0]?.machine === machineId
-    return needsSecond ? targets : targets.slice(0, 1)
+    const lateMs = 1.9 * deadlines(machines.readyCount).agentHeartbeatMs
+    const at = others.findIndex(({ machine }) => machine === this.#spare)
+    const isReplaced = at < 0 || nowMs - this.#spareSilentSinceMs > lateMs
+    const spare = others[isReplaced ? (at + 1) % others.length : at]
+    if (first === undefined || spare === undefined || this.#isNearFencing) return all
+    const ageMs = (machine: MachineId): number =>
+      nowMs - (this.#answeredSentMs.get(machine) ?? -Infinity)
+    const needsSpare =
+      first.machine === machineId ||
+      ageMs(first.machine) > lateMs ||
+      ageMs(this.#spare ?? spare.machine) > keepConnectedEveryMs
+    if (isReplaced || !needsSpare) this.#spareSilentSinceMs = Infinity
+    if (!needsSpare) return [first]
+    this.#spare = spare.machine
+    this.#spareSilentSinceMs = Math.min(this.#spareSilentSinceMs, nowMs)
+    return [first, spare]
   }
 
   /** Sends one heartbeat to each target. Resolves with true when all of them received it. */
@@ -242,12 +245,12 @@ export class HeartbeatLoop {
     const { transport, clock, log, metrics } = this.#options
     const { machine } = target
     const unanswered = this.#unanswered.get(machine) ?? 0
-    if (unanswered >= unansweredMax) return false
+    if (unanswered >= unansweredMax[this.#isNearFencing ? 'nearFencing' : 'usual']) return false
     this.#unanswered.set(machine, unanswered + 1)
     const sentMs = clock.monotonicMs()
     try {
       this.#handleResponse(await transport.send(target, heartbeat), versions, sentMs)
-      this.#avoidUntilMs.delete(machine)
+      if (machine === this.#spare) this.#spareSilentSinceMs = Infinity
       this.#answeredSentMs.set(machine, sentMs)
       metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
       return true
@@ -257,11 +260,10 @@ export class HeartbeatLoop {
         voter: machine,
         cause: describeError(error),
       })
-      // A voter that does not know of a leader has still received the heartbeat. Only a voter that does not answer is
-      // avoided.
+      // A voter that does not know of a leader has still received the heartbeat.
       const isReceived =
         isJangadaError(error, 'JGD_NOT_LEADER') || isJangadaError(error, 'JGD_NO_QUORUM')
-      if (!isReceived) this.#avoidUntilMs.set(machine, clock.monotonicMs() + avoidMs)
+      if (!isReceived && machine === this.#spare) this.#spareSilentSinceMs = -Infinity
       return isReceived
     } finally {
       const stillUnanswered = (this.#unanswered.get(machine) ?? 1) - 1

@@ -6,44 +6,117 @@ import t from 'tap'
 import type { UnitStateRecord } from '../../../../src/core/records/schemas/unit.ts'
 import { Reports } from '../../../../src/node/agent/status/reports.ts'
 import { assertPresent } from '../../../../src/base/assert.ts'
-import { machineId } from '../../../../src/base/ids.ts'
+import { type MachineId, machineId } from '../../../../src/base/ids.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
-import { chooseTargets } from '../../../../src/node/agent/status/heartbeat.ts'
+import {
+  HeartbeatLoop,
+  type HeartbeatLoopOptions,
+} from '../../../../src/node/agent/status/heartbeat.ts'
+import { SeededRandom } from '../../../../src/base/random.ts'
+import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { runningState } from '../../../support/unit-state.ts'
-import { AgentFixture, ownId, sleepUnitLines } from '../fixture.ts'
+import { AgentFixture, ignoredMetrics, ownId, silentLog, sleepUnitLines } from '../fixture.ts'
 
 const ids = [1, 2, 3, 4, 5].map((digit) => machineId(String(digit).repeat(32)))
 const targets = ids.map((machine) => ({ machine }))
 
-t.test('two voters are chosen, at least one of them on another machine', async (t) => {
-  const avoidsNone = (): boolean => false
-  for (const id of ids) {
-    const chosen = chooseTargets(targets, id, avoidsNone)
-    t.equal(chosen.length, 2)
-    t.equal(chosen[0]?.machine, id, 'the local voter comes first')
-    t.not(chosen[1]?.machine, id)
-    t.same(
-      chooseTargets(targets.toReversed(), id, avoidsNone),
-      chosen,
-      'the order of the voters does not matter',
-    )
+/** Runs only the loop, with five voters. By default it is that of a worker, whose order of the voters is `ids`. */
+function startLoop(options: Partial<HeartbeatLoopOptions> = {}, known = targets) {
+  const time = new SimulatedTime(new SeededRandom(1))
+  const voters = { term: 1, withLeader: ids }
+  const sent: { to: MachineId; hasReports: boolean }[] = []
+  const loop = new HeartbeatLoop({
+    machineId: machineId('a'.repeat(24) + '0'.repeat(8)),
+    runId: 'run',
+    clock: new SimulatedClock(time, new SeededRandom(1)),
+    log: silentLog,
+    metrics: ignoredMetrics,
+    reports: new Reports(),
+    machines: { readyCount: 6 },
+    conditions: () => undefined,
+    bootId: async () => 'boot',
+    memberId: () => 0,
+    isGuarding: () => false,
+    onRegister: () => undefined,
+    onDuplicateIdentity: () => undefined,
+    onAcknowledged: () => undefined,
+    transport: {
+      targets: () => known,
+      send: async ({ machine: to }, { reports }) => {
+        sent.push({ to, hasReports: reports.length > 0 })
+        if (!voters.withLeader.includes(to)) throw new JangadaError('JGD_NOT_LEADER', 'no leader')
+        return { term: voters.term, verdict: 'ok' }
+      },
+    },
+    ...options,
+  })
+  void loop.run(new AbortController().signal)
+  const sentIn = async (ms: number) => {
+    await time.runFor(ms)
+    return sent.splice(0)
   }
-  const withDuplicate = [...targets, { machine: ids[0]! }]
-  t.same(
-    chooseTargets(withDuplicate, ids[0]!, avoidsNone),
-    chooseTargets(targets, ids[0]!, avoidsNone),
-  )
-  const worker = machineId('9'.repeat(32))
-  const [first, second] = chooseTargets(targets, worker, avoidsNone)
-  const withoutFirst = chooseTargets(targets, worker, (id) => id === first?.machine)
-  t.equal(withoutFirst[0]?.machine, second?.machine, 'a voter that does not answer is skipped')
-  t.equal(
-    chooseTargets(targets.slice(0, 2), worker, () => true).length,
-    2,
-    'voters that do not answer are still chosen if there are no others',
-  )
-  t.same(chooseTargets([], worker, avoidsNone), [])
+  const receiversIn = async (ms: number) => [...new Set((await sentIn(ms)).map(({ to }) => to))]
+  return { voters, sentIn, receiversIn }
+}
+
+t.test('a voter sends to itself and to one other, in whatever order it knows them', async (t) => {
+  for (const id of ids) {
+    const chosen = await startLoop({ machineId: id }).receiversIn(1000)
+    t.same([chosen.length, chosen[0]], [2, id])
+    const known = [...targets.toReversed(), { machine: id }]
+    t.same(await startLoop({ machineId: id }, known).receiversIn(1000), chosen)
+  }
+  t.same(await startLoop({}, []).receiversIn(1000), [])
+})
+
+t.test('a worker finds a voter that has a leader, and later returns to its own', async (t) => {
+  const { voters, receiversIn } = startLoop()
+  await receiversIn(1100)
+  voters.withLeader = ids.slice(2)
+  t.same(await receiversIn(1000), ids.slice(0, 3))
+  t.same(await receiversIn(20_000), [ids[0], ids[2]])
+  voters.withLeader = ids
+  await receiversIn(500)
+  t.same(await receiversIn(5000), [ids[0]])
+})
+
+t.test('a short election makes a worker connect to no further voter', async (t) => {
+  const { voters, receiversIn } = startLoop()
+  await receiversIn(1100)
+  voters.withLeader = []
+  await receiversIn(500)
+  voters.withLeader = ids.slice(0, 1)
+  await receiversIn(1000)
+  voters.withLeader = ids
+  t.same(await receiversIn(20_000), ids.slice(0, 2))
+})
+
+t.test('only a machine whose units are about to be fenced sends more heartbeats', async (t) => {
+  for (const isGuarding of [true, false]) {
+    const { voters, sentIn } = startLoop({ isGuarding: () => isGuarding })
+    await sentIn(1100)
+    voters.withLeader = []
+    await sentIn(1300)
+    t.equal((await sentIn(500)).length, isGuarding ? 8 * 5 : 2 * 2)
+    await sentIn(500)
+    t.equal((await sentIn(500)).length, 2 * 2, 'after the deadline')
+  }
+})
+
+t.test('the machines of a large cluster take turns to report to a new leader', async (t) => {
+  const seconds: number[] = []
+  for (const id of ids) {
+    const reports = new Reports()
+    reports.set(runningState('web.service', id), 0)
+    const { voters, sentIn } = startLoop({ machineId: id, reports, machines: { readyCount: 1000 } })
+    await sentIn(11_000)
+    voters.term = 2
+    for (let second = 0; second < 11; second += 1)
+      if ((await sentIn(1000)).some(({ hasReports }) => hasReports)) seconds.push(second)
+  }
+  t.equal(seconds.length, ids.length)
+  t.ok(new Set(seconds).size >= 3, String(seconds))
 })
 
 t.test('the first heartbeat does not wait for the engine or the store', async (t) => {
