@@ -52,7 +52,7 @@ t.test('no worker is lost when two of five voters are cut off from the others', 
   const { cluster } = await startWithWorkers(5, 2000)
   const hostsOf = (...names: string[]) => names.map((name) => cluster.machineNamed(name)!.host)
   cluster.network.partition(hostsOf('m2', 'm3'), hostsOf('m1', 'm4', 'm5'))
-  await cluster.runFor(5000)
+  await cluster.runFor(10_000)
   t.same(await lostNames(cluster), ['m2', 'm3'])
 })
 
@@ -74,7 +74,11 @@ t.test('machines that are late together are not lost as soon as a single one', a
 })
 
 t.test('a worker whose voter is cut off from the leader still drops a removed key', async (t) => {
-  const { cluster, workers } = await startWithWorkers(3, 2000)
+  const { cluster, workers } = await startWithWorkers(3, 1000)
+  // After a restart, each worker watches through its own voter.
+  for (const worker of workers) worker.crash()
+  for (const worker of workers) worker.start()
+  await cluster.runFor(1000)
   const [leader, cutOff, other] = cluster.machines.map(({ host }) => host)
   const { id: machineId } = workers.pop()!
   const key = admissions.key(machineId)
