@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SeededRandom } from '../../../src/base/random.ts'
+import { SeededRandom } from '../../support/random.ts'
 import { OwnAddress } from '../../../src/node/wire/own-address.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { quietLog } from '../boot/simulated-link.ts'

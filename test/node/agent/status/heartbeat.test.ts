@@ -13,7 +13,7 @@ import {
   HeartbeatLoop,
   type HeartbeatLoopOptions,
 } from '../../../../src/node/agent/status/heartbeat.ts'
-import { SeededRandom } from '../../../../src/base/random.ts'
+import { SeededRandom } from '../../../support/random.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { runningState } from '../../../support/unit-state.ts'
 import { AgentFixture, ignoredMetrics, ownId, silentLog, sleepUnitLines } from '../fixture.ts'
