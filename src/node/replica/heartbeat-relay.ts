@@ -20,7 +20,6 @@ import { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
-import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { MemberStore } from './store/member-store.ts'
@@ -86,7 +85,7 @@ export interface HeartbeatRelayOptions {
   readonly connections: () => PeerConnections
   readonly clock: Clock
   readonly log: Log
-  readonly machines: Pick<KnownMachines, 'readyCount' | 'items'>
+  readonly machines: { readonly readyCount: number; readonly items: { readonly size: number } }
   /** Called when another voter reports that `machine` reached it from `address`. */
   readonly onAddressSeen: (machine: string, address: string) => void
   /** Undefined while this member does not lead. */
