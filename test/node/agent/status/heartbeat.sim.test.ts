@@ -14,7 +14,7 @@ async function startWithWorkers(voters: 3 | 5 = 3, settleMs = 15_000) {
 }
 
 const lostNames = async (cluster: SimulatedCluster) =>
-  (await eventMessages(cluster, 'machine.lost')).map((each) => each.split(' ')[0]).toSorted()
+  (await eventMessages(cluster, 'machine.lost')).map((each) => each.split(' ')[0]!).toSorted()
 
 t.test('each voter gets the heartbeats of its own share of the workers', async (t) => {
   const { cluster, workers } = await startWithWorkers()
