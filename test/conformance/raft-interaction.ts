@@ -6,7 +6,8 @@ import { assertPresent } from '../../src/base/assert.ts'
 import { utf8 } from '../../src/base/encoding/bytes.ts'
 import { noMember, type Index, type MemberId, type Term } from '../../src/base/ids.ts'
 import { emptyConfig, isVoter, memberIds } from '../../src/core/raft/config.ts'
-import { describeEntry, describeProgress, describeRole } from '../../src/core/raft/describe.ts'
+import { describeProgress, describeRole } from '../../src/core/raft/describe.ts'
+import { describeEntry } from './raft-text.ts'
 import type {
   Entry,
   MemberChange,

@@ -5,7 +5,8 @@
  */
 import { assert, assertPresent } from '../../src/base/assert.ts'
 import type { Index, MemberId } from '../../src/base/ids.ts'
-import { describeHardState, describeRole, describeSnapshot } from '../../src/core/raft/describe.ts'
+import { describeRole } from '../../src/core/raft/describe.ts'
+import { describeHardState, describeSnapshot } from './raft-text.ts'
 import { Raft } from '../../src/core/raft/raft.ts'
 import type {
   AppendEffect,

@@ -3,7 +3,7 @@
  * configurations.
  */
 import type { MemberId } from '../../src/base/ids.ts'
-import { describeVoterIndexes } from '../../src/core/raft/describe.ts'
+import { describeVoterIndexes } from './raft-text.ts'
 import {
   voterIds,
   jointIndex,

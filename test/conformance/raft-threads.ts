@@ -5,7 +5,7 @@
  */
 import { assertPresent } from '../../src/base/assert.ts'
 import type { Index, Term } from '../../src/base/ids.ts'
-import { describeMessage } from '../../src/core/raft/describe.ts'
+import { describeMessage } from './raft-text.ts'
 import type {
   AppendEffect,
   AppendToken,

@@ -3,6 +3,7 @@
  * all voters that it can reach. So an election never makes a machine look lost. The tables also preserve planned
  * silences, which agents announce before they restart.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { assert } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
 
@@ -63,15 +64,11 @@ export class HeartbeatTable {
     const isLater = previousEntry === undefined || previousEntry.atMs < atMs
     const isNewStatus = status !== undefined && isNewer(status, atMs, previousEntry?.status)
     if (!isLater && !isNewStatus) return
-    this.#entries.delete(machine)
-    this.#entries.set(machine, {
+    const entry = {
       atMs: isLater ? atMs : previousEntry.atMs,
       status: isNewStatus ? { ...status, receivedAtMs: atMs } : previousEntry?.status,
-    })
-    if (this.#entries.size > trackedMachinesMax) {
-      const oldest = this.#entries.keys().next()
-      if (oldest.done !== true) this.#entries.delete(oldest.value)
     }
+    setNewest(this.#entries, machine, entry, trackedMachinesMax)
   }
 
   lastHeartbeatMs(machine: MachineId): number | undefined {

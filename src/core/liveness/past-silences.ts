@@ -2,6 +2,7 @@
  * Remembers heartbeat gaps from which a machine recovered without a restart. A machine that
  * had such silences is declared lost later than others.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { MachineId } from '../../base/ids.ts'
 import { trackedMachinesMax } from './heartbeat-table.ts'
 
@@ -16,11 +17,7 @@ export class PastSilences {
 
   add(machine: MachineId, silenceMs: number, nowMs: number): void {
     const ms = Math.max(silenceMs, this.longestMs(machine, nowMs))
-    this.#silences.delete(machine)
-    this.#silences.set(machine, { ms, untilMs: nowMs + rememberedMs })
-    const [oldest] = this.#silences.keys()
-    if (this.#silences.size > trackedMachinesMax && oldest !== undefined)
-      this.#silences.delete(oldest)
+    setNewest(this.#silences, machine, { ms, untilMs: nowMs + rememberedMs }, trackedMachinesMax)
   }
 
   /** The longest remembered silence in milliseconds; 0 when there is none. */

@@ -7,6 +7,7 @@
  * The machines of a frame share its fate, so no heartbeat may be able to fail it. `acceptHeartbeat` bounds each
  * heartbeat, each machine has its own limit of unanswered heartbeats, and a full frame is sent early.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
@@ -213,12 +214,9 @@ export class HeartbeatRelay {
 
   #rememberLast(machine: MachineId, last: LastHeartbeat): void {
     const { heartbeat } = last
-    this.#lastHeartbeats.delete(machine)
-    if (heartbeat.agentStops === true) return
-    this.#lastHeartbeats.set(machine, { ...last, heartbeat: { ...heartbeat, reports: [] } })
-    if (this.#lastHeartbeats.size <= trackedMachinesMax) return
-    const oldest = this.#lastHeartbeats.keys().next()
-    if (oldest.done !== true) this.#lastHeartbeats.delete(oldest.value)
+    const kept = { ...last, heartbeat: { ...heartbeat, reports: [] } }
+    if (heartbeat.agentStops === true) this.#lastHeartbeats.delete(machine)
+    else setNewest(this.#lastHeartbeats, machine, kept, trackedMachinesMax)
   }
 
   ages(): HeartbeatAge[] {
