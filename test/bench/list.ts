@@ -307,7 +307,7 @@ const powerOn = defineBenchmark({
 
 const scale = defineBenchmark({
   sizes: {
-    machines: { full: [100, 300], smoke: [10] },
+    machines: { full: [10, 100, 300], smoke: [10] },
     // For each number of machines. 0 means 20 units for each machine.
     units: { full: 0, smoke: 0 },
     idleSeconds: { full: 600, smoke: 2 },

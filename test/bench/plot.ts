@@ -76,7 +76,9 @@ function scalePanel(
     return {
       role,
       colour,
-      points: own.map(({ name, value }) => ({ size: Number.parseInt(name), value })),
+      points: own
+        .map(({ name, value }) => ({ size: Number.parseInt(name), value }))
+        .toSorted((a, b) => a.size - b.size),
     }
   })
   const all = lines.flatMap(({ points }) => points)
@@ -85,7 +87,7 @@ function scalePanel(
   const y = (value: number): number =>
     Math.round(230 - (185 * value) / Math.max(...all.map((each) => each.value)))
   return [
-    text(left, 16, 'font-weight="bold"', `${measure}, in ${unit}`),
+    text(left, 16, 'font-weight="bold"', `idle ${measure}, in ${unit}`),
     `<path d="M${left} 30V230h300" fill="none" stroke="#8b949e"/>`,
     ...Array.from(sizes, (size) => text(x(size), 248, 'text-anchor="middle"', String(size))),
     text(left + 320, 248, '', 'machines'),

@@ -37,7 +37,7 @@ const selections: Readonly<Record<string, RegExp>> = {
   overload: /: memory growth/,
   failover: /^power cut|^leader lost|median|ratio/,
   settled: /run after|(jangada|shims) on all|largest|sent by|a minute|after one change/,
-  scale: /^(?!.*(join|start|commands|update|rack): (elections|machines lost|containers))/,
+  scale: /^(?!10 |.*(join|start|commands|update|rack): (elections|machines lost|containers))/,
   ports: /^docker|time per request|failed/,
   jobs: /^jangada|ratio|per GB/,
   dashboard: /(pixel|view.*): median|dashboards add|longest|Docker's time/,
