@@ -125,7 +125,7 @@ export const groups = [
       'test/node/replica/disk-failures',
       'test/daemon/machine/disk-setup',
       'test/platform/host/block-devices',
-      'test/platform/volumes/',
+      'test/regressions/security/received-volume-data',
       'test/tools/offline/recover-fails',
       'test/contract/repository',
     ],

@@ -9,6 +9,7 @@ import { dockerVolumes } from '../../src/platform/docker/volumes.ts'
 import { runScript, streamScript } from '../../src/platform/volumes/scripts.ts'
 import { SystemVolumeStore } from '../../src/platform/volumes/volume-store.ts'
 import type { Bytes } from '../../src/ports/engine/volume-store.ts'
+import { sandboxContract } from './volume-sandbox.ts'
 import { bytesOf, collect, newId, signal, volumeStoreContract } from './volume-store.ts'
 
 t.setTimeout(0)
@@ -155,6 +156,8 @@ await t.test('an archive writes nothing outside its volume', async (t) => {
     t.notOk(existsSync(`${home}/note`), command)
   }
 })
+
+await sandboxContract(t, '/var/lib/docker/sandbox', true)
 
 await t.test('an abort ends the programs, and leaves nothing', async (t) => {
   const [abort, tree] = [new AbortController(), { id: newId(), isPooled: true }]

@@ -20,19 +20,6 @@ import { ifMissing } from '../files/missing.ts'
 const removal = `for dir; do btrfs subvolume delete "$dir"/* >/dev/null 2>&1 || true; done
 rm -rf -- "$@"`
 
-/**
- * For `unshare -m sh -ec`, with the arguments POOL, PATTERNS and a command. The command sees only the system's programs,
- * and those directories of the pool that match one of the patterns, which are separated by spaces.
- */
-export const confinement = `pool=$1 patterns=$2; shift 2
-mount -t tmpfs none /sys; mkdir /sys/old; cd "$pool"
-show() { [ ! -d "$1" ] || mount -o "bind,X-mount.mkdir$2" "$1" "/sys$1"; }
-for dir in /usr /bin /sbin /lib /lib64; do show $dir ,ro; done
-show "$pool"
-for dir in trees snapshots aside tmp; do mount -t tmpfs -o X-mount.mkdir none "/sys$pool/$dir"; done
-for dir in $patterns; do show "$pool/$dir"; done
-cd /sys; pivot_root . old; mount -n -t tmpfs none /old; exec "$@"`
-
 /** One script deletes the snapshots of several rounds, because its start costs as much as a round. */
 const sweepDelayMs = 30_000
 

@@ -12,13 +12,14 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import { hasProgram, runCommand, searchPath } from '../commands.ts'
 import { tuneGcForBulkData } from '../runtime/large-heap.ts'
+import { confined, type Sandbox, sandboxSettings } from './sandbox.ts'
 
 /** The first error is the cause of the others. */
 const errorCharactersMax = 600
 const bulkBytesMin = 8 * 2 ** 20
 const capSysAdmin = 1n << 21n
 
-export interface Script {
+export interface Script extends Partial<Sandbox> {
   /** For messages: `cannot WHAT`. */
   readonly what: string
   /** For `sh -e`. Everything that varies is in `args`. */
@@ -28,8 +29,6 @@ export interface Script {
   readonly signal?: AbortSignal
   /** The node's own rights are enough, which saves the start of a service. */
   readonly isUnprivileged?: true
-  /** As a service, the script can write only to this directory. */
-  readonly writesOnly?: string
 }
 
 /** Resolves with the script's output, which must be short. */
@@ -87,13 +86,14 @@ async function* maybeBulk(chunks: Bytes): Bytes {
   }
 }
 
-function start({ text, args, isUnprivileged, writesOnly }: Script) {
-  const shell = ['/bin/sh', '-ec', text, 'sh', ...args]
+function start({ text, args, isUnprivileged, writesOnly, reads }: Script) {
+  const script = ['/bin/sh', '-ec', text, 'sh', ...args]
+  const sandbox = writesOnly === undefined ? undefined : { writesOnly, ...(reads && { reads }) }
+  const shell = sandbox === undefined ? script : confined(sandbox, script)
   const unit = isUnprivileged || isPrivileged() ? undefined : `jangada-volume-${randomUUID()}`
-  const sandbox = ['ProtectSystem=strict', `ReadWritePaths=${JSON.stringify(writesOnly)}`]
   const settings = [
     ...['DefaultDependencies=no', 'IgnoreSIGPIPE=no', 'LogLevelMax=notice', 'Environment=LC_ALL=C'],
-    ...(writesOnly === undefined ? [] : sandbox),
+    ...(sandbox === undefined ? [] : sandboxSettings),
   ]
   const service = [
     ...['systemd-run', '--quiet', '--pipe', '--collect', `--unit=${unit}`],

@@ -8,7 +8,7 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import type * as Port from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { storeDirectoryName } from '../docker/volumes.ts'
-import { Area, confinement, directoriesIn, exists, makeDirectory, move } from './area.ts'
+import { Area, directoriesIn, exists, makeDirectory, move } from './area.ts'
 import { type EngineVolume, EngineVolumes } from './engine-volumes.ts'
 import { createSubvolume, Pool, requireSpace, spareSpaceOf } from './pool.ts'
 import { failure, requireProgram, runScript, streamScript } from './scripts.ts'
@@ -26,9 +26,7 @@ const copy = 'cp -aT --reflink=auto "$2" "$1"; sync -f "$1"'
  * A stream may share the data of files that are already there, so it must see only the snapshots of its own set.
  * `-m`: btrfs finds the parent snapshot from there, even if the pool is below a bind mount.
  */
-const receive = `unshare -m --propagation slave sh -ec "$1" sh "$2" "$3 $4" \\
-  btrfs -q receive --chroot -m "$2" "$2/$3"
-sync -f "$2"`
+const receive = 'btrfs -q receive --chroot -m "$1" "$2"; sync -f "$2"'
 /** A stream waits for the pool to grow after each such part. */
 const growEveryBytes = 64 * 2 ** 20
 const labelsBytesMax = 2 ** 20
@@ -236,9 +234,11 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   receive(snapshot: Port.SnapshotName, stream: Port.Bytes, signal: AbortSignal): Promise<void> {
     return this.#addSnapshot('receive a snapshot', snapshot, async (what, pool, directory) => {
-      const visible = [path.relative(pool.path, directory), `snapshots/${snapshot.set}_*`]
-      const args = [confinement, await realpath(pool.path), ...visible]
-      await runScript({ what, text: receive, args, input: this.#makingRoom(stream), signal })
+      const reads = { pool: await realpath(pool.path), pattern: `snapshots/${snapshot.set}_*` }
+      const writesOnly = await realpath(directory)
+      const args = [reads.pool, writesOnly]
+      const input = this.#makingRoom(stream)
+      await runScript({ what, text: receive, args, input, writesOnly, reads, signal })
       const [first, ...others] = await readdir(directory, { withFileTypes: true })
       const isOnly = first?.name === nameOf(snapshot) && first.isDirectory() && others.length === 0
       // btrfs makes a subvolume read-only when it is complete.
