@@ -17,7 +17,7 @@ export const intended: readonly Difference[] = [
   {
     why: "the default limits are the engine's",
     lines:
-      /^\w+: (?:limit Max core file size (?:0|unlimited) |cgroup \S*pids.max:(?:2048|max)$|shm (?:64000|65536)$)/,
+      /^\w+: (?:limit Max (?:core file size (?:0|unlimited)|open files (?:1048576|65536) \d+) |cgroup \S*pids.max:(?:2048|max)$|shm (?:64000|65536)$)/,
   },
   {
     why: 'each engine chooses addresses, and has its own names in /etc/hosts',

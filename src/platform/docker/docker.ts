@@ -20,6 +20,8 @@ import type { DiskSpace, PullOptions, RegistryImage } from '../../ports/engine/i
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { abortAfter, DockerConnection } from './connection.ts'
 import { configuresLogging, outputLimit } from '../engine/container-output.ts'
+import { type ContainerdFacts, readContainerdFacts } from '../engine/containerd.ts'
+import { withOpenFilesLimit } from '../engine/open-files.ts'
 import { restartDocker } from '../engine/restart.ts'
 import {
   configuredNameServers,
@@ -137,6 +139,8 @@ class DockerEngine implements Containers {
   #runtimeFailuresInARow = 0
   /** Set by `info`, which the agent calls whenever dockerd has started. The settings last until dockerd restarts. */
   #settings: EngineSettings | undefined
+  /** Read by `info`, and again after a failed start: containerd may have restarted with a lower limit of open files. */
+  #containerd: ContainerdFacts | undefined
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   /**
@@ -168,7 +172,8 @@ class DockerEngine implements Containers {
 
   async info(): Promise<EngineInfo> {
     const info = await this.#unpooledConnection.info()
-    this.#images.setDataDirectories(info)
+    this.#containerd = await readContainerdFacts(this.#root)
+    this.#images.setDataDirectories(info, this.#containerd)
     this.#liveRestore = info.LiveRestoreEnabled === true
     this.#settings = await readEngineSettings(this.#root)
     const firewall = info.FirewallBackend as { Driver?: string } | undefined
@@ -307,8 +312,10 @@ class DockerEngine implements Containers {
       const settings = this.#settings ?? (await readEngineSettings(this.#root))
       const isLoggingConfigured =
         spec.HostConfig?.LogConfig !== undefined || configuresLogging(settings)
+      this.#containerd ??= await readContainerdFacts(this.#root)
       const HostConfig = {
         ...spec.HostConfig,
+        Ulimits: withOpenFilesLimit(spec.HostConfig?.Ulimits ?? [], this.#containerd.openFilesMax),
         ...(!isLoggingConfigured && { LogConfig: outputLimit }),
       }
       // With plain options, dockerode repeats the whole body in the URL, including variables that hold secrets.
@@ -340,6 +347,7 @@ class DockerEngine implements Containers {
     } catch (error) {
       // 304: the container is already running.
       if (statusOf(error) === 304) return
+      this.#containerd = undefined
       if (!isRuntimeUnavailable(error)) throw error
       this.#runtimeFailuresInARow += 1
       if (this.#runtimeFailuresInARow > runtimeFailuresMax) throw error

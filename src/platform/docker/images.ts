@@ -11,14 +11,13 @@ import { dockerHubKey } from './config.ts'
 import type { DockerConnection } from './connection.ts'
 import { engineError, isNotFoundError } from './errors.ts'
 import { jsonLines } from './streams.ts'
+import { type ContainerdFacts, readContainerdFacts } from '../engine/containerd.ts'
 import { readDiskSpace } from '../host/limits.ts'
 import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
 import { isRegistryDigest } from '../../base/units/image-digests.ts'
 
 /** Removing an image deletes thousands of files, possibly on a slow disk that other containers use too. */
 const removeTimeoutMs = 600_000
-/** The directory of containerd's images, for engines that use containerd's image store. */
-const containerdRoot = '/var/lib/containerd'
 /** The name that the engine reports for an image without a name. */
 const noName = '<none>:<none>'
 
@@ -160,15 +159,20 @@ export class DockerImages {
    * the engine does not answer `info` while a DNS lookup for a registry hangs. The cache is filled when the agent first
    * connects and requests `info`.
    */
-  setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
+  setDataDirectories(
+    info: Readonly<Record<string, unknown>>,
+    containerd: ContainerdFacts,
+  ): readonly string[] {
     const { DockerRootDir, DriverStatus } = info as unknown as EngineData
     const usesContainerd = (DriverStatus ?? []).some(([, value]) => /containerd/.test(value))
-    this.#dataDirectories = [DockerRootDir, ...(usesContainerd ? [containerdRoot] : [])]
+    this.#dataDirectories = [DockerRootDir, ...(usesContainerd ? [containerd.dataDirectory] : [])]
     return this.#dataDirectories
   }
 
   async #readDataDirectories(): Promise<readonly string[]> {
-    return this.#dataDirectories ?? this.setDataDirectories(await this.#connection.info())
+    if (this.#dataDirectories !== undefined) return this.#dataDirectories
+    const info = await this.#connection.info()
+    return this.setDataDirectories(info, await readContainerdFacts(this.#root))
   }
 
   async diskSpace(): Promise<DiskSpace> {

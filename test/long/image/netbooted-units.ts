@@ -167,7 +167,7 @@ await t.test('a privileged hook has all capabilities, and its container has not'
   await waitForOutput(['jangada', 'status', 'hooked'], /active \(running\)/)
   const script = `cat /hook; ${report}; ulimit -Hn`
   const command = onMachine(`docker exec $(docker ps -qf name=hooked) sh -c '${script}'`)
-  t.match((await rack.sh(host, command, wait)).split('\n'), [/f{10}$/, /0a80425fb$/, '1048576'])
+  t.match((await rack.sh(host, command, wait)).split('\n'), [/f{10}$/, /0a80425fb$/, '524288'])
 })
 
 await t.test('the fencer kills fenced units while the node and the engine hang', async (t) => {

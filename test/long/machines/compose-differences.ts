@@ -15,6 +15,8 @@ const intended: readonly (readonly [RegExp, reason: string])[] = [
   [/Labels\.(?:jangada|com\.docker\.compose)\.\S+: (?:- →|.* → -$)/, "each program's own records"],
   [/^Config\.(?:Attach\w+|StopTimeout)|^HostConfig\.RestartPolicy/, 'the agent restarts and stops'],
   [/^HostConfig\.LogConfig\.Config\.max-(?:file|size): - →/, 'logs are rotated by default'],
+  [/^HostConfig\.Ulimits: (?!.*nofile.* → ).*nofile/, 'open files have a default limit'],
+  [/^limit open files.* → .*\b524288\b/, 'open files have a default limit'],
   [/^network \S+bridge\.name: - →/, "the node's firewall rules know a bridge by its name"],
   [/^file \S+ -r[w-](.)r[w-](.)r[w-](.) \S+ → -r-\1r-\2r-\3 0:0$/, 'root owns a public config'],
   [/^mount \/(?:run\/secrets\/\S+|own|text|one): - → ro$/, 'a text is mounted, not copied'],
