@@ -4,6 +4,7 @@ import type { VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
+import { labelRefusalOf } from './label-rules.ts'
 import { lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
@@ -50,6 +51,12 @@ export const wholeSetOf = ({ sets: [set, other], records }: Situation): VolumeSe
 export function policyOf({ bundle, sets: [set] }: Situation): VolumePolicy | undefined {
   const isUsed = bundle.users.some(({ isTransient }) => !isTransient)
   return bundle.policy ?? (isUsed ? undefined : set?.policy)
+}
+
+/** Those of the machines whose labels allow them to have the bundle's data. */
+export function withoutRefused(machines: readonly string[], situation: Situation): string[] {
+  const refusal = labelRefusalOf(situation.bundle, situation.records)
+  return machines.filter((id) => refusal(situation.machine(id)) === undefined)
 }
 
 export const imagesOf = ({ users }: Bundle): string[] =>

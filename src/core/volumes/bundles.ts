@@ -12,7 +12,10 @@ import type { VolumeSet } from '../records/schemas/volume.ts'
 export interface VolumeUser {
   readonly name: string
   readonly volumes: readonly string[]
-  readonly rules: Pick<PlacementRules, 'group' | 'machineOf' | 'fencing' | 'fencingGraceMs'>
+  readonly rules: Pick<
+    PlacementRules,
+    'group' | 'machineOf' | 'fencing' | 'fencingGraceMs' | 'metadata' | 'excludedMetadata'
+  >
   readonly policy: VolumePolicy | undefined
   readonly image: string
   /** A row of a job, or the container of `compose run`. It binds no volumes together, because it ends soon. */

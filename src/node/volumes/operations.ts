@@ -33,6 +33,7 @@ import {
   unusedBundle,
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
+import { labelRefusalOf } from '../../core/volumes/label-rules.ts'
 import { holdsVolumes } from '../../core/volumes/next-step.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -118,6 +119,10 @@ export class VolumeModel {
     this.machines = { machine, nowMs, report: (id) => reports.get(id), domainOf: failureDomain }
   }
 
+  bundleOf(volume: string): Bundle {
+    return this.#bundles.get(volume) ?? unusedBundle(volume)
+  }
+
   /** The records of these volumes, on any machine. */
   recordsOf(volumes: readonly string[]): Stored<VolumeRecord>[] {
     return volumes.flatMap((name) => this.#byName.get(name) ?? [])
@@ -125,7 +130,7 @@ export class VolumeModel {
 
   /** Leaves out the volumes of the bundle that are on other machines, so that each part can move and fail over. */
   situationOf(volume: string): Situation {
-    const whole = this.#bundles.get(volume) ?? unusedBundle(volume)
+    const whole = this.bundleOf(volume)
     const all = this.recordsOf(whole.volumes).map(({ value }) => value)
     const home = this.#byName.get(volume)?.[0]?.value.machine
     const elsewhere = home && all.find(({ machine }) => machine !== home)?.machine
@@ -169,9 +174,12 @@ export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clo
 /** The leader asks about many bundles with one snapshot, for example after the loss of a machine. */
 const explainers = new WeakMap<Snapshot, Explainer>()
 
-/** Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first. */
+/**
+ * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
+ * Restricted labels apply also while no unit should run.
+ */
 export function* candidatesOf(
-  { bundle, machine: recordOf }: Situation,
+  { bundle, records, machine: recordOf }: Situation,
   snapshot: Snapshot,
 ): Generator<undefined, Candidate[]> {
   const explainer = explainers.get(snapshot) ?? (yield* Explainer.fromSnapshotYielding(snapshot))
@@ -208,7 +216,11 @@ export function* candidatesOf(
     const problem = state ?? (hasDisk ? undefined : 'has no disk')
     refusals.set(id, problem === undefined ? refusals.get(id) : `the machine ${problem}`)
   }
-  return [...refusals].map(([machine, refusal]) => ({ machine, refusal }))
+  const labelRefusal = labelRefusalOf(bundle, records)
+  return [...refusals].map(([machine, refusal]) => ({
+    machine,
+    refusal: refusal ?? labelRefusal(recordOf(machine)),
+  }))
 }
 
 /** The writes that begin an operation. Throws like `newOperation`, and JGD_TOO_MANY. */

@@ -1,4 +1,5 @@
 /** Records for the tests of `core/volumes`. Machine `a` owns the volume `data`, and `b` is its standby. */
+import { defaultPlacementRules } from '../../../src/base/units/placement-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { VolumeRecord } from '../../../src/core/records/schemas/unit.ts'
 import type {
@@ -64,7 +65,7 @@ export const user = (
   }: Partial<Omit<VolumeUser, 'rules'>> & { rules?: Partial<VolumeUser['rules']> } = {},
 ): VolumeUser => ({
   ...{ name, volumes, policy: undefined, image: 'postgres', isTransient: false, ...changes },
-  rules: { machineOf: [], fencing: 'stop', fencingGraceMs: 0, ...rules } as VolumeUser['rules'],
+  rules: { ...defaultPlacementRules, fencing: 'stop', ...rules },
 })
 
 /** A report with a copy of this age. */

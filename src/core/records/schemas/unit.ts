@@ -187,6 +187,17 @@ export type LeavingRecord = Type.Static<typeof leavingSchema>
 
 /** No unit is expected to have more writable host paths. Beyond this limit, the oldest are dropped. */
 export const volumePathsMax = 64
+export const labelRulesMax = 32
+
+/** A machine's label `key` must have one of the values, or with `isExcluded` none of them. */
+const labelRuleSchema = Type.Object({
+  /** The service whose file has, or last had, the rule. */
+  service: text,
+  key: text,
+  values: Type.Array(text),
+  isExcluded: Type.Optional(Type.Literal(true)),
+})
+export type LabelRule = Type.Static<typeof labelRuleSchema>
 
 /**
  * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
@@ -208,6 +219,8 @@ export const volumeSchema = Type.Object({
   state: Type.Optional(Type.Union([Type.Literal('present'), Type.Literal('missing')])),
   /** Only for `UNIT:paths`: the host paths that have existed. Only other paths may be created. */
   paths: Type.Optional(Type.Array(text, { maxItems: volumePathsMax })),
+  /** See `core/volumes/label-rules.ts`. Absent if there are none. */
+  labelRules: Type.Optional(Type.Array(labelRuleSchema, { maxItems: labelRulesMax })),
   /** The id of the one operation that works on the volume. */
   operation: Type.Optional(text),
   /** The operation needs the volume for itself, so no unit that uses it is placed. */

@@ -17,8 +17,10 @@ import {
   isUnfenced,
   policyOf,
   type Situation,
+  withoutRefused,
 } from '../../../core/volumes/begin.ts'
 import type { Bundle } from '../../../core/volumes/bundles.ts'
+import { labelRulesOf } from '../../../core/volumes/label-rules.ts'
 import {
   holdsVolumes,
   isCommitted,
@@ -111,6 +113,7 @@ export class VolumeController {
     )
     for (const operation of model.records.operations) await this.#advance(operation, model)
     await this.#beginAutomatic(model, readSnapshot)
+    await this.#recordLabelRules(model)
     for (const set of model.records.sets) {
       if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
       await this.#updateSet(set, model, readSnapshot)
@@ -300,6 +303,20 @@ export class VolumeController {
     return true
   }
 
+  async #recordLabelRules(model: VolumeModel): Promise<void> {
+    for (const stored of model.records.volumes) {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
+      const { labelRules: before = [], ...rest } = stored.value
+      const labelRules = labelRulesOf(stored.value, model.bundleOf(rest.name))
+      if (sameJson(labelRules, before)) continue
+      const record = labelRules.length === 0 ? rest : { ...rest, labelRules }
+      await this.#commit({
+        compare: [unchanged(stored.key, stored)],
+        then: [keyspace.volumes.put(record, record.machine, record.name)],
+      })
+    }
+  }
+
   async #updateSet(
     stored: Stored<VolumeSet>,
     model: VolumeModel,
@@ -317,7 +334,15 @@ export class VolumeController {
     const isSound =
       situation.machine(set.owner)?.status === 'ready' &&
       own.every(({ state }) => state !== 'missing')
-    if (!isSound || own.some(({ operation }) => operation !== undefined)) return
+    if (!isSound) return
+    // A machine that must not have the data does not wait for its replacement, or for the end of an operation.
+    const standbys = withoutRefused(set.standbys, situation)
+    if (standbys.length < set.standbys.length)
+      return this.#commit({
+        compare,
+        then: [keyspace.volumeSets.put({ ...set, standbys }, set.id)],
+      })
+    if (own.some(({ operation }) => operation !== undefined)) return
     const policy = policyOf(situation) ?? { copies: 1, intervalMs: set.policy.intervalMs }
     const { unfenced: _unfenced, ...rest } = set
     const user = situation.bundle.users.find((each) => !each.isTransient && isUnfenced(each))

@@ -11,7 +11,7 @@ import {
   volumesTogetherMax,
 } from '../../../core/records/schemas/volume.ts'
 import type { Operation } from '../../../core/store/types.ts'
-import { bundleLoss, type Situation } from '../../../core/volumes/begin.ts'
+import { bundleLoss, type Situation, withoutRefused } from '../../../core/volumes/begin.ts'
 import {
   holdsVolumes,
   locksVolumes,
@@ -90,7 +90,10 @@ function setWrites(
     value.volumes.some((name) => volumes.includes(name)),
   )
   const kept = old.find(({ value }) => value.id === operation.set)
-  const holders = [...new Set([from, ...(old[0]?.value.standbys ?? [])])]
+  const holders = withoutRefused(
+    [...new Set([from, ...(old[0]?.value.standbys ?? [])])],
+    model.situationOf(volumes[0] ?? ''),
+  )
   const set: VolumeSet | undefined = policy && {
     ...{ v: 1, volumes, owner: to, tree: id, policy, images, sinceMs },
     // `replaces` has ids of both sets and trees, so a set must not have the id of its first tree.

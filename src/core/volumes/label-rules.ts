@@ -1,0 +1,78 @@
+/**
+ * The restricted labels that a machine needs to get a volume's data, as a standby or as the target of an operation. The
+ * volume's record keeps the rules of its units, because the data outlives them.
+ */
+import { isRestrictedLabel, restrictedPrefix } from '../../base/machines/restricted-label.ts'
+import { serviceOf } from '../../base/units/services.ts'
+import { textMax } from '../records/fields.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import { type LabelRule, labelRulesMax, type VolumeRecord } from '../records/schemas/unit.ts'
+import type { Bundle, VolumeUser } from './bundles.ts'
+
+/** All rules of a volume have at most this many characters, because a worker must be able to write its record. */
+const charactersMax = 8192
+
+/**
+ * The rules that the volume has now, given those in its record. The rule of a service that is gone stays, until that
+ * service returns without it, or a service has a new rule for the same label. Rules that are too many for a record become
+ * one that no machine meets.
+ */
+export function labelRulesOf(
+  { name, labelRules: recorded = [] }: Pick<VolumeRecord, 'name' | 'labelRules'>,
+  { users }: Bundle,
+): LabelRule[] {
+  // A job that only works with the volume has no say in where it is kept.
+  const deciding = users.filter(
+    ({ volumes, isTransient, policy }) => volumes.includes(name) && (!isTransient || policy),
+  )
+  const current = deciding.flatMap(rulesOfUser)
+  if (current.length + recorded.length === 0) return []
+  const services = new Set(deciding.map((user) => serviceOf(user.name)))
+  const known = new Set(recorded.map(ruleText))
+  const changed = new Set(current.flatMap((rule) => (known.has(ruleText(rule)) ? [] : rule.key)))
+  const kept = recorded.filter(({ service, key }) => !services.has(service) && !changed.has(key))
+  const byText = new Map([...kept, ...current].map((rule) => [ruleText(rule), rule]))
+  const rules = [...byText.keys()].toSorted().flatMap((text) => byText.get(text) ?? [])
+  if (fitsRecord(rules)) return rules
+  return [{ service: rules[0]?.service ?? '', key: restrictedPrefix, values: [] }]
+}
+
+function rulesOfUser({ name, rules }: VolumeUser): LabelRule[] {
+  const service = serviceOf(name)
+  const all: LabelRule[] = []
+  for (const [key, values] of Object.entries(rules.metadata))
+    all.push({ service, key, values: [...values] })
+  for (const { key, value } of rules.excludedMetadata)
+    all.push({ service, key, values: [value], isExcluded: true })
+  return all.filter(({ key }) => isRestrictedLabel(key))
+}
+
+const fitsRecord = (rules: readonly LabelRule[]): boolean =>
+  rules.length <= labelRulesMax &&
+  JSON.stringify(rules).length <= charactersMax &&
+  rules.every(({ key, values }) => [key, ...values].every(({ length }) => length <= textMax))
+
+const ruleText = ({ key, values, isExcluded }: LabelRule): string =>
+  `${isExcluded ? 'excludes' : 'requires'} ${key}=${values.join(' or ')}`
+
+/** Returns a function that says why a machine may not get the bundle's data. An unknown machine meets no rule. */
+export function labelRefusalOf(
+  bundle: Bundle,
+  records: readonly VolumeRecord[],
+): (machine: MachineRecord | undefined) => string | undefined {
+  const rules = bundle.volumes.flatMap((name) =>
+    labelRulesOf(records.find((each) => each.name === name) ?? { name }, bundle),
+  )
+  return (machine) => {
+    const broken = rules.find((rule) => machine === undefined || !meets(machine, rule))
+    if (broken === undefined) return undefined
+    return broken.values.length === 0
+      ? 'the units of the volume have too many rules for restricted labels'
+      : `the data of ${broken.service} ${ruleText(broken)}`
+  }
+}
+
+function meets({ metadata }: MachineRecord, { key, values, isExcluded }: LabelRule): boolean {
+  const hasValue = values.some((value) => metadata[key] === value)
+  return isExcluded ? !hasValue : hasValue
+}
