@@ -48,14 +48,17 @@ const cloudConfigMsMax = 30_000
 /**
  * Runs until `stop` aborts, or until the machine gets a new identity, in which case systemd restarts the node. The
  * process ends at most `exitMs` later (`platform/runtime/exit-deadline.ts`), even if some work has not finished.
- * Rejects when the machine cannot take part in the cluster at all.
+ * Only `RunningNode.prepareStop` comes before that. Rejects when the machine cannot take part in the cluster at all.
  */
 export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<void> {
   setDaemonV8Flags()
   const { log, flush } = await openLog({ level: config.logLevel })
   const end = new AbortController()
-  const signal = AbortSignal.any([stop, end.signal])
+  const { signal } = end
   let node: RunningNode | undefined
+  const onStop = (): void => void Promise.resolve(node?.prepareStop()).then(() => end.abort())
+  if (stop.aborted) end.abort()
+  else stop.addEventListener('abort', onStop, { once: true })
   forceExitAfterDeadline(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
   // From systemd/jangada-shutdown.service.
   process.on('SIGUSR2', () => void Promise.resolve(node?.stopUnits()).then(() => end.abort()))

@@ -6,7 +6,7 @@ import type { ImageIdentity } from '../base/machines/image-manifest.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { parseMac } from '../core/netboot/hardware.ts'
 import { Agent } from '../node/agent/agent.ts'
-import { stopUnits } from '../node/agent/shut-down.ts'
+import { stopMsMax, stopUnits } from '../node/agent/shut-down.ts'
 import { NameService } from '../node/agent/overlay/name-service.ts'
 import type { OwnFacts } from '../node/agent/agent-options.ts'
 import type { Api } from '../node/api/api.ts'
@@ -111,6 +111,8 @@ import { shutDown } from './shutdown.ts'
 import { composeReader } from './compose/client.ts'
 import { isBinary } from '../platform/assets.ts'
 import { inspectMachine } from './machine/inspect.ts'
+import { lastRoundMsMax } from '../node/volumes/last-rounds.ts'
+import { hasStopJob, openNotify } from '../platform/host/own-service.ts'
 import { VolumeAgent } from '../node/volumes/volume-agent.ts'
 import { BackupWorker } from '../node/backups/worker.ts'
 import { resticRepository } from '../platform/files/restic.ts'
@@ -576,6 +578,25 @@ export class RunningNode {
     )
   }
 
+  /**
+   * Call this before `stop` on SIGTERM. After `systemctl stop`, the fencer would kill the units whose volumes then fail over.
+   * So they stop in order, and their volumes get a last round. A restart stops nothing. Never rejects.
+   */
+  async prepareStop(): Promise<void> {
+    const agent = this.#agent
+    const volumes = agent?.knowsItsUnits === true ? agent.failoverVolumes : []
+    if (agent === undefined || volumes.length === 0 || !(await hasStopJob())) return
+    this.#log.info('the node stops: stopping the units whose volumes fail over')
+    const context = { clock: this.#clock, signal: this.#stopController.signal }
+    try {
+      const microseconds = 1000 * (stopMsMax + lastRoundMsMax + 60_000)
+      openNotify(this.#config.stateDirectory)?.(`EXTEND_TIMEOUT_USEC=${microseconds}`)
+      await stopUnits(context, agent, volumes)
+    } catch (error) {
+      this.#log.warn('cannot stop all units', { cause: describeError(error) })
+    }
+  }
+
   /** The current step of `stop`; undefined before `stop` is called. */
   get shutdownStep(): string | undefined {
     return this.#shutdownStep
@@ -623,7 +644,7 @@ export class RunningNode {
       names: this.#names,
       blobs: agentBlobs,
       copyImage: (...args) => peerImages.copy(...args),
-      reinstallVolume: (name) => volumes.reinstall(name),
+      volumeAgent: volumes,
       disk,
       fencer: new FencerClient(
         path.join(path.dirname(this.#config.socketPath), 'fencer.sock'),

@@ -548,7 +548,7 @@ export class SimulatedProcess {
       networks: this.#options.networks,
       volumes: this.#options.volumes,
       volumeStore: this.#options.volumeStore,
-      reinstallVolume: (name) => this.volumes.reinstall(name),
+      volumeAgent: this.volumes,
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       floatingDevice: this.#options.floatingDevice,

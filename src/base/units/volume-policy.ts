@@ -64,3 +64,20 @@ export function strictestPolicy(policies: readonly VolumePolicy[]): VolumePolicy
     }),
   }
 }
+
+/** What a failover loses: the writes after `copyMs`. They span at most `lossMs`. */
+export interface VolumeLoss {
+  readonly copyMs: number
+  readonly lossMs: number
+  /** Only if the owner has shut down in order: whether the copy has its last round. If so, nothing is lost. */
+  readonly lastRound?: 'complete' | 'failed'
+}
+
+/** Follows "the failover has lost". */
+export function describeLoss({ copyMs, lossMs, lastRound }: VolumeLoss): string {
+  if (lastRound === 'complete') return 'nothing: the owner sent a last round before it shut down'
+  const writes = `the writes after ${new Date(copyMs).toISOString()}: at most ${Math.ceil(lossMs / 1000)} s`
+  return lastRound === 'failed'
+    ? `${writes}. The owner shut down, but its last round failed`
+    : writes
+}

@@ -147,6 +147,7 @@ export const volumeFailedOver: AlertRule = {
   *problems(facts) {
     for (const { id, phase, loss, volumes, ...ends } of facts.volumes.operations) {
       if (loss === undefined || (phase !== 'starting' && phase !== 'done')) continue
+      if (loss.lastRound === 'complete') continue
       const [from, to] = [nameOf(facts, ends.from), nameOf(facts, ends.to)]
       yield {
         subject: id,

@@ -7,7 +7,7 @@ import { type PowerFacts, whyClusterNeedsMachine, whyStaysOn } from './stays-on.
  * How long the leader waits for a shutdown. It is longer than the machine's own timeouts for stopping its units and
  * shutting down.
  */
-export const shutdownMsMax = 16 * 60_000
+export const shutdownMsMax = 18 * 60_000
 
 export type PowerStep =
   | { readonly kind: 'wait' }

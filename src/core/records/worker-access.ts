@@ -339,6 +339,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'image.read',
   'volume.archive',
   'volume.describe',
+  'volume.last-round',
   'volume.read',
   'volume.send',
   'own-image.describe',

@@ -1,11 +1,11 @@
 /** Decides whether an operation on a bundle may begin, and on which machine its data ends up. */
 import { JangadaError } from '../../base/errors.ts'
-import type { VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { VolumeLoss, VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
-import { lossOf, type Machines, readyCopies } from './standbys.ts'
+import { lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
   | { readonly kind: 'pool' }
@@ -226,12 +226,17 @@ function requireOneWriter(
 }
 
 /** What a failover of the bundle to this snapshot loses. */
-export function bundleLoss(situation: Situation, snapshot: string) {
+export function bundleLoss(situation: Situation, snapshot: string): VolumeLoss {
   const { bundle, records, nowMs } = situation
   // A unit without fencing may have written until the operator switched its machine off.
   const graces = bundle.users.map(({ rules }) => rules.fencingGraceMs)
   const fencingGraceMs = unfencedOf(situation) ? Infinity : Math.max(0, ...new Set(graces))
-  return lossOf(snapshot, situation.machine(records[0]?.machine ?? ''), { fencingGraceMs, nowMs })
+  const owner = situation.machine(records[0]?.machine ?? '')
+  const loss = lossOf(snapshot, owner, { fencingGraceMs, nowMs })
+  const set = wholeSetOf(situation)
+  const lastRound = set && lastRoundOf(snapshot, set, situation)
+  if (lastRound === undefined) return loss
+  return { ...loss, lossMs: lastRound === 'complete' ? 0 : loss.lossMs, lastRound }
 }
 
 function requireSmallLoss(

@@ -1,6 +1,7 @@
 /** Chooses the machines that keep copies of a set, and says how much a failover to one of them would lose. */
+import type { VolumeLoss } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { VolumeOperation, VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
+import type { VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
 import { newestFirst, parseSnapshotId } from './snapshots.ts'
 
 export interface Machines {
@@ -33,12 +34,25 @@ export function lossOf(
   snapshot: string,
   owner: MachineRecord | undefined,
   { fencingGraceMs, nowMs }: { readonly fencingGraceMs: number; readonly nowMs: number },
-): NonNullable<VolumeOperation['loss']> {
+): VolumeLoss {
   const copyMs = parseSnapshotId(snapshot).takenMs
   const lostMs = owner === undefined || owner.status === 'ready' ? nowMs : owner.statusSinceMs
   const lastWriteMs = Math.min(nowMs, lostMs + writesAfterLostMs + fencingGraceMs)
   // A copy from the future shows a wrong clock. The difference is then the best estimate.
   return { copyMs, lossMs: copyMs > nowMs ? copyMs - nowMs : Math.max(0, lastWriteMs - copyMs) }
+}
+
+/** Whether the copy has the last round of the set's owner. Undefined unless the owner has shut down in order. */
+export function lastRoundOf(
+  snapshot: string,
+  { id, owner, epoch }: VolumeSet,
+  machines: Machines,
+): VolumeLoss['lastRound'] {
+  const round = machines.report(owner)?.lastRounds?.find(({ set }) => set === id)
+  if (round === undefined) return undefined
+  const last = round.snapshot
+  if (last === undefined || parseSnapshotId(last).epoch !== epoch) return 'failed'
+  return newestFirst(snapshot, last) <= 0 ? 'complete' : 'failed'
 }
 
 /** The standbys that count towards the policy, those with a copy first. */

@@ -29,6 +29,7 @@ import type { UnitSecretsOptions } from './resources/secrets.ts'
 import type { NameService } from './overlay/name-service.ts'
 import type { ProxyRoutesOptions } from './overlay/proxy-routes.ts'
 import type { VolumeStore } from '../../ports/engine/volume-store.ts'
+import type { VolumeAgent } from '../volumes/volume-agent.ts'
 
 /**
  * Facts about this machine that the caller passes in. The agent reads the other facts from the host and the
@@ -66,8 +67,10 @@ export interface AgentOptions
   readonly machineId: MachineId
   readonly clusterId: ClusterId
   readonly store: StoreAccess
-  /** See `VolumeAgent.reinstall`. */
-  readonly reinstallVolume?: (volume: string) => Promise<void>
+  readonly volumeAgent?: Pick<
+    VolumeAgent,
+    'reinstall' | 'failoverVolumes' | 'sendLastRounds' | 'withdrawLastRounds'
+  >
   readonly floatingDevice: FloatingDevice
   readonly names: NameService
   readonly blobs: AgentBlobs

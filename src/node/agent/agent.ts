@@ -141,8 +141,11 @@ export class Agent {
   #reconcileTimer: Timer | undefined
   #engineInfo: EngineInfo | undefined
   #warnedOfLiveRestore = false
-  /** While true, all units are treated as `loaded`. This is not recorded in the store. */
-  #isKeepingUnitsStopped = false
+  /**
+   * While present, the units with one of `volumes`, or else all units, are treated as `loaded`. This is not recorded in
+   * the store. `isEnding`: they start as soon as the last rounds are withdrawn.
+   */
+  #keptStopped: { readonly volumes: readonly string[] | undefined; isEnding: boolean } | undefined
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
@@ -214,7 +217,13 @@ export class Agent {
       // The first report may quote the output of a container. Load the secrets first, so that they can be
       // redacted from that output.
       await this.#unitSecrets.load()
-      this.#previousStates = await readReportedStates(this.#options.store, this.#options.machineId)
+      const { store, machineId, volumeAgent } = this.#options
+      const [states] = await Promise.all([
+        readReportedStates(store, machineId),
+        // No unit starts before this.
+        volumeAgent?.withdrawLastRounds(),
+      ])
+      this.#previousStates = states
       this.#reconcile('placements')
       return true
     })
@@ -269,16 +278,53 @@ export class Agent {
 
   /**
    * Stops all units before a reboot, in the reverse order of their start, and each with its own stop settings. They
-   * stay stopped until `startUnits` is called or the agent restarts.
+   * stay stopped until `startUnits` is called or the agent restarts. With `volumes`, stops only the units that use one.
    */
-  stopUnits(): void {
-    this.#isKeepingUnitsStopped = true
+  stopUnits(volumes?: readonly string[]): void {
+    const areAllStopped = this.#keptStopped !== undefined && !this.#keptStopped.volumes
+    this.#keptStopped = { volumes: areAllStopped ? undefined : volumes, isEnding: false }
     this.#reconcile('placements')
   }
 
+  /** Those of `busyUnits` that `stopUnits` stops. */
+  unstoppedUnits(): readonly string[] {
+    const others = new Set<string>(
+      this.#placedUnits.desired?.flatMap((unit) => (this.#isKeptStopped(unit) ? [] : unit.name)),
+    )
+    return this.busyUnits().filter((name) => !others.has(name))
+  }
+
+  #isKeptStopped({ name, hash }: DesiredUnit): boolean {
+    const volumes = this.#keptStopped?.volumes
+    if (volumes === undefined) return this.#keptStopped !== undefined
+    const spec = this.#placedUnits.specOf(name, hash) ?? this.#placedUnits.hostSpecOf(name, hash)
+    return spec?.needs.volumes?.some((each) => volumes.includes(each)) === true
+  }
+
+  /** Call this after `stopUnits`. Has the standbys fetch the volumes. Never rejects. */
+  async sendLastRounds(): Promise<void> {
+    const kept = this.#keptStopped
+    if (kept === undefined || kept.isEnding || !this.knowsItsUnits) return
+    const areUnitsStopped = this.isEngineReachable && this.unstoppedUnits().length === 0
+    await this.#options.volumeAgent?.sendLastRounds(areUnitsStopped, kept.volumes)
+  }
+
+  /** See `VolumeAgent.failoverVolumes`. */
+  get failoverVolumes(): readonly string[] {
+    return this.#options.volumeAgent?.failoverVolumes ?? []
+  }
+
+  /** After a last round, the units start only when the store has taken its withdrawal. */
   startUnits(): void {
-    this.#isKeepingUnitsStopped = false
-    this.#reconcile('placements')
+    const kept = this.#keptStopped
+    if (kept === undefined || kept.isEnding) return
+    kept.isEnding = true
+    void retryUntilDone(this.#options, 'cannot withdraw the last round', async () => {
+      if (this.#keptStopped === kept) await this.#options.volumeAgent?.withdrawLastRounds()
+      if (this.#keptStopped === kept) this.#keptStopped = undefined
+      this.#reconcile('placements')
+      return true
+    })
   }
 
   /** False until the agent has read its placements. Until then, it neither starts nor stops anything. */
@@ -287,7 +333,7 @@ export class Agent {
   }
 
   get isKeepingUnitsStopped(): boolean {
-    return this.#isKeepingUnitsStopped
+    return this.#keptStopped !== undefined
   }
 
   /**
@@ -405,7 +451,7 @@ export class Agent {
     return new FloatingAddresses({
       ...this.#options,
       lastAckedSentAtMs: () => this.lastAckedSentAtMs,
-      isShuttingDown: () => this.#isKeepingUnitsStopped,
+      isShuttingDown: () => this.isKeepingUnitsStopped,
       onSubnetsChange: () => this.factsChanged(),
       onEvent: (event) => void this.#writeEvent(event),
     })
@@ -666,7 +712,7 @@ export class Agent {
     const work = actionRunner.inFlight
     const placed = propagateStops(desired)
     const byKind = this.#hostUnits.split(
-      this.#isKeepingUnitsStopped ? stopInOrder(placed, new Set(this.busyUnits())) : placed,
+      this.isKeepingUnitsStopped ? this.#withStops(placed) : placed,
       ({ name, ended }) =>
         containers === undefined ||
         work.has(name) ||
@@ -712,6 +758,11 @@ export class Agent {
     )
     this.#reconcileTimer =
       nextMs === Infinity ? undefined : clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
+  }
+
+  #withStops(placed: readonly DesiredUnit[]): readonly DesiredUnit[] {
+    const stopping = stopInOrder(placed, new Set(this.unstoppedUnits()))
+    return placed.map((unit, at) => (this.#isKeptStopped(unit) && stopping[at]) || unit)
   }
 
   /** Redacts secrets in health check output, because unit states quote that output. */

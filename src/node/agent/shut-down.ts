@@ -2,7 +2,7 @@
  * Stops the units of this machine before it reboots or switches off. With live-restore, the containers keep running
  * when the engine stops, so the shutdown would kill them.
  */
-import { type Clock, sleep } from '../../ports/clock.ts'
+import { type Clock, pollUntil, sleep } from '../../ports/clock.ts'
 import type { Agent } from './agent.ts'
 
 const stopCheckMs = 100
@@ -10,13 +10,13 @@ const stopCheckMs = 100
  * The time limit for stopping the units. It is shorter than the leader's timeouts, so that the machine does not shut
  * down after the leader has given up.
  */
-const stopMsMax = 10 * 60_000
+export const stopMsMax = 10 * 60_000
 /** The time limit for the shutdown itself. If the node is still running after that, the units start again. */
 const shutdownMsMax = 5 * 60_000
 
 export type StoppableAgent = Pick<
   Agent,
-  'stopUnits' | 'startUnits' | 'busyUnits' | 'floatingAddresses'
+  'stopUnits' | 'startUnits' | 'unstoppedUnits' | 'sendLastRounds' | 'floatingAddresses'
 >
 
 interface Context {
@@ -48,18 +48,22 @@ export async function stopUnitsAndShutDown(
 }
 
 /**
- * Resolves when the floating addresses have moved and all units have stopped, or the node stops. Rejects after
- * `stopMsMax`.
+ * Resolves when the floating addresses have moved, the units have stopped and the standbys of their volumes have got a last
+ * round, or when the node stops. Rejects if a unit still runs after `stopMsMax`. `volumes`: see `Agent.stopUnits`.
  */
-export async function stopUnits({ clock, signal }: Context, agent: StoppableAgent): Promise<void> {
-  agent.stopUnits()
+export async function stopUnits(
+  context: Context,
+  agent: StoppableAgent,
+  volumes?: readonly string[],
+): Promise<void> {
+  agent.stopUnits(volumes)
   await agent.floatingAddresses.handOver()
-  const endMs = clock.monotonicMs() + stopMsMax
-  while (!signal.aborted) {
-    const [unit] = agent.busyUnits()
-    if (unit === undefined) return
-    if (clock.monotonicMs() >= endMs)
-      throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
-    await sleep(clock, stopCheckMs, signal)
-  }
+  const areStopped = () => agent.unstoppedUnits().length === 0
+  await pollUntil(context, areStopped, { everyMs: stopCheckMs, msMax: stopMsMax })
+  if (context.signal.aborted) return
+  const [unit] = agent.unstoppedUnits()
+  // systemd shuts the machine down even if a unit still runs.
+  await agent.sendLastRounds()
+  if (unit !== undefined)
+    throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
 }

@@ -29,9 +29,10 @@ import { onlyBytes } from '../blobs/limits.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { decideAndCommit, readRecord, unchanged } from '../cluster-state/record-access.ts'
-import type { CallContext, CallMethods, StreamingHandler } from '../wire/calls.ts'
+import type { CallContext, CallHandler, CallMethods, StreamingHandler } from '../wire/calls.ts'
 import { checkArchive, unlessAborted } from './client.ts'
 import { type VolumeAgentOptions, type VolumeContext, VolumePlans } from './context.ts'
+import { checkLastRound, lastRoundMethod, LastRounds } from './last-rounds.ts'
 import { type Progress, VolumeReceiver } from './receiver.ts'
 import { VolumeSource } from './source.ts'
 
@@ -39,6 +40,8 @@ import { VolumeSource } from './source.ts'
 const busyEveryMs = 1000
 const idleEveryMs = 5000
 const retryMs = 2000
+/** How many rounds of one set its owner may have asked for at a time. */
+const askedMax = 4
 /** Smaller changes of a pool's usage are not reported. */
 const usageStepBytes = 16 * 2 ** 20
 
@@ -55,13 +58,17 @@ interface Work extends Progress {
 interface Standby {
   readonly epoch: number
   readonly abort: AbortController
+  readonly signal: AbortSignal
   error?: string | undefined
+  /** The rounds that the owner has asked for, and that have not ended. */
+  asked: number
 }
 
 export class VolumeAgent {
   readonly #context: VolumeContext
   readonly #source: VolumeSource
   readonly #receiver: VolumeReceiver
+  readonly #lastRounds: LastRounds
   readonly #reportTask = new CoalescedTask(() => this.#attempt('report', () => this.#report()))
   readonly #cleanupTask = new CoalescedTask(() => this.#attempt('clean up', () => this.#cleanUp()))
   /** Only one change of the engine's volumes is decided and made at a time. */
@@ -72,6 +79,9 @@ export class VolumeAgent {
   readonly #standbys = new Map<string, Standby>()
   readonly #released = new Set<string>()
   #reported: VolumeStoreReport | undefined
+  /** How often this process has sent last rounds, and that count at its latest withdrawal. Undefined before the first. */
+  #sentCount = 0
+  #withdrawnCount: number | undefined
   /** False if the machine held nothing when it last looked. */
   #hasData = true
   #timer: Timer | undefined
@@ -80,6 +90,9 @@ export class VolumeAgent {
     this.#context = { ...options, plans: new VolumePlans(() => this.#update()) }
     this.#source = new VolumeSource(this.#context, () => this.#cleanupTask.request())
     this.#receiver = new VolumeReceiver(this.#context, this.#source)
+    this.#lastRounds = new LastRounds(this.#context, this.#source, () =>
+      this.#storeLastRounds(true),
+    )
   }
 
   /** Runs until the signal aborts. Never rejects. */
@@ -99,7 +112,88 @@ export class VolumeAgent {
   methods(): CallMethods {
     const { calls, streamingCalls } = this.#source.methods()
     const upload: StreamingHandler = (...args) => this.#fetchArchive(...args)
-    return { calls, streamingCalls: new Map([...streamingCalls, ['volume.upload', upload]]) }
+    const fetch: CallHandler = (...args) => this.#fetchLastRound(...args)
+    return {
+      calls: new Map([...calls, [lastRoundMethod, fetch]]),
+      streamingCalls: new Map([...streamingCalls, ['volume.upload', upload]]),
+    }
+  }
+
+  /** The volumes here that fail over by themselves. Their units are fenced, and so cannot outlive the node. */
+  get failoverVolumes(): readonly string[] {
+    return this.#copiedSets.flatMap(({ policy, unfenced, volumes }) =>
+      policy.failover !== undefined && unfenced === undefined ? volumes : [],
+    )
+  }
+
+  get #copiedSets(): VolumeSet[] {
+    const { plans, machineId } = this.#context
+    return plans.sets.values.filter(
+      ({ owner, standbys }) => owner === machineId && standbys.length > 0,
+    )
+  }
+
+  /** See `LastRounds.send`. Without `volumes`, for all sets of this machine. */
+  sendLastRounds(areUnitsStopped: boolean, volumes?: readonly string[]): Promise<void> {
+    const sets = this.#copiedSets.filter(
+      (set) => volumes === undefined || set.volumes.every((name) => volumes.includes(name)),
+    )
+    if (sets.length > 0) this.#sentCount += 1
+    return this.#lastRounds.send(sets, areUnitsStopped)
+  }
+
+  /**
+   * Resolves when the store no longer says that this machine has sent its last round. No unit may start before that: not
+   * after `sendLastRounds`, and not in a new process. Rejects if the store does not answer.
+   */
+  async withdrawLastRounds(): Promise<void> {
+    this.#lastRounds.forget()
+    const sentCount = this.#sentCount
+    if (sentCount === this.#withdrawnCount) return
+    // A write of this process may still be on its way. A new revision of the report makes it fail.
+    await this.#storeLastRounds(sentCount > 0)
+    this.#withdrawnCount = sentCount
+  }
+
+  /** Unlike `#report`, this needs neither the engine nor the pool. Without `always`, it only removes last rounds. */
+  async #storeLastRounds(always: boolean): Promise<void> {
+    const { core, machineId } = this.#context
+    const { store } = core()
+    await decideAndCommit(store, async () => {
+      const before = await readRecord(store, keyspace.volumeStores, machineId)
+      const { lastRounds, ...rest } = before?.value ?? emptyReport(machineId)
+      const report = this.#withLastRounds(rest)
+      return {
+        value: undefined,
+        compare: [unchanged(keyspace.volumeStores.key(machineId), before)],
+        then: always || lastRounds ? [keyspace.volumeStores.put(report, machineId)] : [],
+      }
+    })
+  }
+
+  #withLastRounds(report: VolumeStoreReport): VolumeStoreReport {
+    const lastRounds = this.#lastRounds.reported
+    return shortened(lastRounds.length === 0 ? report : { ...report, lastRounds })
+  }
+
+  /** Only the set's owner may call this. */
+  async #fetchLastRound(body: unknown, { peer }: CallContext): Promise<object> {
+    const { set: id, epoch } = checkLastRound(body)
+    const [set, standby] = [this.#context.plans.sets.get(id)?.value, this.#standbys.get(id)]
+    if (set?.owner !== peer.machineId || set.epoch !== epoch || standby?.epoch !== epoch)
+      throw new JangadaError('JGD_FORBIDDEN', 'this machine keeps no such copy for your machine')
+    if (standby.asked >= askedMax)
+      throw new JangadaError('JGD_TOO_MANY', 'earlier rounds of this volume have not ended')
+    standby.asked += 1
+    try {
+      await this.#receiver.round(set, { bytes: 0, signal: standby.signal })
+      standby.error = undefined
+      return {}
+    } finally {
+      standby.asked -= 1
+      this.#hasData = true
+      this.#update()
+    }
   }
 
   /** Only a trusted machine may call this. It is a streaming call without items, because those have no time limit. */
@@ -214,8 +308,9 @@ export class VolumeAgent {
   /** The standbys of a set ask at the same time, and so share a snapshot. Other sets have other times. */
   async #keepCopy({ id, epoch }: VolumeSet): Promise<void> {
     const { plans, clock, fetchImage } = this.#context
-    const standby: Standby = { epoch, abort: new AbortController() }
-    const signal = AbortSignal.any([standby.abort.signal, this.#context.signal])
+    const abort = new AbortController()
+    const signal = AbortSignal.any([abort.signal, this.#context.signal])
+    const standby: Standby = { epoch, abort, signal, asked: 0 }
     this.#standbys.set(id, standby)
     let fetched: readonly string[] = []
     for (
@@ -268,8 +363,10 @@ export class VolumeAgent {
     this.#reported = undefined
     await decideAndCommit(store, async () => {
       const before = await readRecord(store, keyspace.volumeStores, machineId)
-      const isSame = sameJson(report, before?.value ?? emptyReport(machineId))
-      const then = isSame ? [] : [keyspace.volumeStores.put(report, machineId)]
+      // The last rounds are read after the record, so that a repeated attempt cannot undo their withdrawal.
+      const whole = this.#withLastRounds(report)
+      const isSame = sameJson(whole, before?.value ?? emptyReport(machineId))
+      const then = isSame ? [] : [keyspace.volumeStores.put(whole, machineId)]
       return {
         value: undefined,
         compare: [unchanged(keyspace.volumeStores.key(machineId), before)],
@@ -406,6 +503,7 @@ export function shortened(report: VolumeStoreReport): VolumeStoreReport {
       copies,
       steps: report.steps.slice(0, max),
       aside: report.aside.slice(0, max),
+      ...(report.lastRounds && { lastRounds: report.lastRounds.slice(0, 4 * max) }),
     }
   }
   return short

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:dgram'
 import { closeSync } from 'node:fs'
 import type { Endpoint } from '../../ports/network/datagrams.ts'
-import { loadKoffi } from '../koffi.ts'
+import { type Notify, openNotify } from '../host/own-service.ts'
 import { openLinkSocket, setShared } from './link-sockets.ts'
 
 /** The first descriptor that systemd passes. Source: sd_listen_fds(3). */
@@ -13,7 +13,7 @@ const inheritedFd = 3
 
 export class StoredSocket {
   readonly #codeDirectory: string
-  readonly #notifySocket = process.env['NOTIFY_SOCKET']
+  readonly #notify: Notify | undefined
   /** The name of the socket in the store. */
   #name: string | undefined
   /** True until `bind` has used or closed the socket of the previous process. */
@@ -23,8 +23,7 @@ export class StoredSocket {
   constructor(codeDirectory: string) {
     this.#codeDirectory = codeDirectory
     if (this.#isInherited) this.#name = process.env['LISTEN_FDNAMES']
-    // Programs such as systemctl would send messages there, and systemd would log each as an error.
-    delete process.env['NOTIFY_SOCKET']
+    this.#notify = openNotify(codeDirectory)
   }
 
   /** Binds `socket`, and replaces the stored socket with it. Returns false and does nothing if there is no store. */
@@ -42,15 +41,8 @@ export class StoredSocket {
     this.#isInherited = false
     if (isInherited && name === this.#name) return inheritedFd
     if (isInherited) closeSync(inheritedFd)
-    if (this.#notifySocket === undefined) return undefined
-    const notify = loadKoffi(this.#codeDirectory)
-      .load('libsystemd.so.0')
-      .func('int sd_pid_notify_with_fds(int, int, const char *, const int *, uint32_t)')
-    const send = (message: string, ...descriptors: readonly number[]): void => {
-      process.env['NOTIFY_SOCKET'] = this.#notifySocket
-      // The second argument removes the variable again.
-      notify(0, 1, message, Int32Array.from(descriptors), descriptors.length)
-    }
+    const send = this.#notify
+    if (send === undefined) return undefined
     if (this.#name !== undefined) send(`FDSTOREREMOVE=1\nFDNAME=${this.#name}`)
     const socket = openLinkSocket(this.#codeDirectory, { device: '', address, port, shared: false })
     send(`FDSTORE=1\nFDPOLL=0\nFDNAME=${name}`, socket)

@@ -24,7 +24,8 @@ t.test('a failed shutdown is reported, and does not affect the next power-off', 
     agent: () => ({
       stopUnits() {},
       startUnits() {},
-      busyUnits: () => [],
+      unstoppedUnits: () => [],
+      sendLastRounds() {},
       floatingAddresses: { handOver() {} },
     }),
   } as unknown as MachinePowerOptions

@@ -112,8 +112,14 @@ export const volumeOperationSchema = Type.Object({
   /** When the units were told to stop, and when they were allowed to start again. */
   stoppedMs: Type.Optional(timeMs),
   resumedMs: Type.Optional(timeMs),
-  /** Only for a failover: the writes after `copyMs` are lost. They span at most `lossMs`. */
-  loss: Type.Optional(Type.Object({ copyMs: timeMs, lossMs: timeMs })),
+  /** Only for a failover. See `VolumeLoss`. */
+  loss: Type.Optional(
+    Type.Object({
+      copyMs: timeMs,
+      lossMs: timeMs,
+      lastRound: Type.Optional(Type.Enum(['complete', 'failed'])),
+    }),
+  ),
   /** The units have run with the new tree, so the machines delete what it has replaced. */
   deletesOldData: Type.Optional(Type.Literal(true)),
   error: Type.Optional(volumeProblemSchema),
@@ -141,6 +147,13 @@ const copyReport = Type.Object({
   error: Type.Optional(text),
 })
 
+const lastRound = Type.Object({
+  set: operationId,
+  /** This snapshot has all data of the set, and nothing was written since. Absent if the owner cannot promise that. */
+  snapshot: Type.Optional(snapshotId),
+})
+export type LastRound = Type.Static<typeof lastRound>
+
 /** `/jangada/volume-stores/MACHINE`: what the machine holds and does. Only that machine writes it. */
 export const volumeStoreSchema = Type.Object({
   v: version,
@@ -150,6 +163,8 @@ export const volumeStoreSchema = Type.Object({
   poolProblem: Type.Optional(text),
   copies: Type.Array(copyReport, { maxItems: volumeSetsMax }),
   steps: Type.Array(stepReport, { maxItems: volumeOperationsMax }),
+  /** The machine has stopped the units of these sets in order to shut down. It removes the field before it starts a unit. */
+  lastRounds: Type.Optional(Type.Array(lastRound, { maxItems: volumeSetsMax })),
   /** Data that was set aside. */
   aside: Type.Array(
     Type.Object({ path: text, volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }) }),

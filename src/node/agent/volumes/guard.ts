@@ -59,7 +59,7 @@ export interface VolumeGuardOptions {
   readonly containers: Pick<Containers, 'volume'>
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
   readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
-  readonly reinstallVolume?: (volume: string) => Promise<void>
+  readonly volumeAgent?: { reinstall(volume: string): Promise<void> }
   /** The units on this machine. Undefined while they are not known. */
   readonly placedUnits: () => readonly { readonly name: string }[] | undefined
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
@@ -231,7 +231,8 @@ export class VolumeGuard {
   /** Resolves with whether the volume exists. */
   async #hold(volume: string, unit: string): Promise<boolean> {
     const { containers, volumes: engine, clusterId, log } = this.#options
-    if (!(await containers.volume(volume)).exists) await this.#options.reinstallVolume?.(volume)
+    if (!(await containers.volume(volume)).exists)
+      await this.#options.volumeAgent?.reinstall(volume)
     const { exists, customSetting } = await containers.volume(volume)
     // The data of a network volume is not deleted with the volume.
     if (!exists || (unit !== '' && customSetting !== undefined)) return exists

@@ -22,7 +22,7 @@ export const volumeOperationRowSchema = namedSchema('VolumeOperation', 'A change
     startedMs: 'When the operation began, in Unix milliseconds.',
     stoppedMs: 'When the units were told to stop, in Unix milliseconds.',
     resumedMs: 'When they were allowed to start again, in Unix milliseconds.',
-    loss: 'A failover loses the writes after `copyMs`. They span at most `lossMs`.',
+    loss: 'A failover loses the writes after `copyMs`. They span at most `lossMs`. If the owner has shut down in order, `lastRound` is `complete` when nothing is lost, and otherwise `failed`.',
     error: 'Why the operation has failed.',
   }),
   from: string('The name of the machine that had the volumes.'),

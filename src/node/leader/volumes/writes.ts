@@ -2,6 +2,7 @@
 import { toHex } from '../../../base/encoding/bytes.ts'
 import type { JangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
+import { describeLoss } from '../../../base/units/volume-policy.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
@@ -42,6 +43,11 @@ export function stepWrites(
     ...{ ...before, ...step, sinceMs: nowMs },
     ...(isLocked !== wasLocked && (isLocked ? { stoppedMs: nowMs } : { resumedMs: nowMs })),
     ...(base !== undefined && { loss: bundleLoss(situation, base) }),
+  }
+  // The owner may have withdrawn its last round since this view of its report.
+  if (base !== undefined && operation.loss?.lastRound === 'complete') {
+    const owner = model.records.reports.find(({ value }) => value.machine === before.from)
+    compare.push(unchanged(keyspace.volumeStores.key(before.from), owner))
   }
   const records = model
     .recordsOf(before.volumes)
@@ -121,8 +127,9 @@ function eventOf(operation: VolumeOperation, situation: Situation): NewEvent | u
   }
   if (phase !== 'starting') return undefined
   if (loss !== undefined) {
-    const message = `${what} has lost the writes after ${new Date(loss.copyMs).toISOString()}: at most ${Math.ceil(loss.lossMs / 1000)} s`
-    return { kind: 'volume.failed-over', severity: 'warning', message, machine }
+    const message = `${what} has lost ${describeLoss(loss)}`
+    const severity = loss.lastRound === 'complete' ? 'info' : 'warning'
+    return { kind: 'volume.failed-over', severity, message, machine }
   }
   const message = `${what} has finished, after a stop of ${((sinceMs - (stoppedMs ?? sinceMs)) / 1000).toFixed(1)} s`
   return { kind: 'volume.finished', severity: 'info', message, machine }

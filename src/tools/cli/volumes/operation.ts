@@ -1,6 +1,7 @@
 /** The steps of a command that changes volumes: say what will happen, begin, show the progress, and wait for the units. */
 import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
+import { describeLoss } from '../../../base/units/volume-policy.ts'
 import type {
   OperationQuery,
   VolumeOperationRow,
@@ -26,15 +27,12 @@ export type VolumeArguments = GlobalArguments & {
 export const volumesText = (names: readonly string[]): string =>
   `${names.length === 1 ? 'volume' : 'volumes'} ${listNames(names)}`
 
-const lossText = ({ copyMs, lossMs }: NonNullable<VolumePlan['loss']>): string =>
-  `the writes after ${new Date(copyMs).toISOString()}: at most ${Math.ceil(lossMs / 1000)} s`
-
 export function planLines(plan: VolumePlan): string[] {
   const { kind, from, to, bytes, usesSnapshot, units, loss } = plan
   const place = from === to ? `on ${to}` : `from ${from} to ${to}`
   const size = kind === 'move' || kind === 'export' ? `: ${sizeText(bytes)}` : ''
   const title = `The ${kind} of ${volumesText(plan.volumes)} ${place}${size}`
-  if (loss !== undefined) return [title, `  loses ${lossText(loss)}`]
+  if (loss !== undefined) return [title, `  loses ${describeLoss(loss)}`]
   if (units.length === 0) return [title, '  stops no unit']
   const copyTime = `about ${durationText(Math.max(1000, bytes / copyBytesPerMs))} at 100 MB/s`
   const time = usesSnapshot || bytes === 0 ? 'one restart' : `a restart and the copy (${copyTime})`
@@ -117,7 +115,7 @@ export async function finish(args: VolumeArguments, { id, units }: Begun) {
   }
   const sinceMs = environment.monotonicMs()
   const say = (text: string): void => (json ? undefined : environment.printLines([text]))
-  if (loss !== undefined) say(`The failover has lost ${lossText(loss)}`)
+  if (loss !== undefined) say(`The failover has lost ${describeLoss(loss)}`)
   const areRunning = await awaitUnits(args, units)
   const downMs = Math.round(resumedMs - stoppedMs + environment.monotonicMs() - sinceMs)
   if (!areRunning) args.setExitCode(1)
