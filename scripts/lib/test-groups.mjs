@@ -125,6 +125,7 @@ export const groups = [
       'test/node/replica/disk-failures',
       'test/daemon/machine/disk-setup',
       'test/platform/host/block-devices',
+      'test/regressions/data/move-drops-what-it-cannot-keep',
       'test/regressions/security/received-volume-data',
       'test/tools/offline/recover-fails',
       'test/contract/repository',

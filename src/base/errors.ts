@@ -247,6 +247,11 @@ export const errorCodes = {
   JGD_FAILOVER_REFUSED: entry(409, '`jangada volumes` shows the copies'),
   /** A machine has too little space for the data of a volume. The volume is unchanged. */
   JGD_VOLUME_NO_SPACE: entry(507, 'free space on that machine, or choose another one'),
+  /** A copy of the volume would lack something that the message names. The volume is unchanged. */
+  JGD_VOLUME_INCOMPLETE: entry(
+    409,
+    'remove it from the volume, or see what a copy keeps: `jangada docs volume-pool`',
+  ),
   /** An operation on a volume was cancelled or interrupted. The volume is unchanged. */
   JGD_VOLUME_INTERRUPTED: entry(502, 'run the command again'),
 

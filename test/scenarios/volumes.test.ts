@@ -124,6 +124,11 @@ await t.test('a volume that asks for a copy enters the pool, and follows a drain
   await waitForWrites(from)
   const tree = await directoryOf(rack, from, volume)
 
+  await runOn(rack, from, 'btrfs subvolume create "$1/nested"', tree)
+  const refused = await project.shell(`jangada volume move ${volume}`)
+  t.match(refused, { code: 1, stderr: /nested[^]*JGD_VOLUME_INCOMPLETE/ }, 'a subvolume stays')
+  await runOn(rack, from, 'btrfs subvolume delete "$1/nested"', tree)
+
   await jangada(rack, 'n1', 'machine', 'drain', from, '--yes')
   const log = await waitForWrites(owner)
   t.equal(await filesOn(owner), files)

@@ -104,6 +104,7 @@ export class LastRounds {
     try {
       for (const name of set.volumes)
         requireUnused(name, await data.describe(name, false), 'running')
+      await data.requireWholeSnapshots(set.tree)
     } catch (error) {
       isFinal = false
       log.warn('the last round may lack data', { cause: describeError(error) })

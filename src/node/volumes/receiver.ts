@@ -167,6 +167,7 @@ export class VolumeReceiver {
         kind === 'failover'
           ? await snapshotsOf(data, set.id)
           : [await (kind === 'move' ? this.round(set, progress, id) : this.#source.snapshotOf(set))]
+      if (kind === 'export') await data.requireWholeSnapshots(set.tree)
       await data.createTree(id, { set: set.id, id: snapshot })
       // Another machine has written the snapshot. Its tree must not replace other volumes when it is installed.
       const found = (await data.list()).trees.find((each) => each.id === id)?.volumes ?? []

@@ -194,6 +194,8 @@ export class VolumeSource {
       for (const name of set.volumes)
         requireUnused(name, await data.describe(name, false), 'running')
     }
+    // A standby's copy is better than none, but after a move the old data is deleted.
+    if (plans.operations.values.some(isTarget)) await data.requireWholeSnapshots(set.tree)
     const own = await snapshotsOf(data, set.id)
     const parent = own.find((id) => request.has.includes(id))
     const { sent } = this.#ownedOf(set)

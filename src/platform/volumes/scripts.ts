@@ -29,6 +29,8 @@ export interface Script extends Partial<Sandbox> {
   readonly signal?: AbortSignal
   /** The node's own rights are enough, which saves the start of a service. */
   readonly isUnprivileged?: true
+  /** The script runs tar, which only warns of most things that it leaves out. A warning then fails the script. */
+  readonly isStrict?: true
 }
 
 /** Resolves with the script's output, which must be short. */
@@ -74,7 +76,9 @@ export async function* streamScript(script: Script): Bytes {
   }
   signal?.throwIfAborted()
   if (inputErrors.length > 0) throw inputErrors[0]
-  if (!(await closed)) throw failure(what, [...new Set(errors.trim().split('\n'))].join('; '))
+  const cause = [...new Set(errors.trim().split('\n'))].join('; ')
+  if (!(await closed)) throw failure(what, cause)
+  if (script.isStrict && /^tar: /m.test(errors)) throw incomplete(what, cause)
 }
 
 async function* maybeBulk(chunks: Bytes): Bytes {
@@ -118,7 +122,12 @@ function isPrivileged(): boolean {
   return (BigInt(`0x${mask}`) & capSysAdmin) !== 0n
 }
 
+export const incomplete = (what: string, cause: string): JangadaError =>
+  new JangadaError('JGD_VOLUME_INCOMPLETE', `cannot ${what} completely: ${cause}`)
+
 export function failure(what: string, cause: string): JangadaError {
+  // ext4 says "No space left on device" for an attribute that is larger than a block.
+  if (cause.startsWith('cp: setting attribute')) return incomplete(what, cause)
   const isFull = /No space left|quota exceeded|Wrote only|ENOSPC|EDQUOT/i.test(cause)
   const code = isFull ? 'JGD_VOLUME_NO_SPACE' : 'JGD_COMMAND_FAILED'
   return new JangadaError(code, `cannot ${what}: ${cause}`)

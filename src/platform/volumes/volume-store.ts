@@ -11,22 +11,28 @@ import { storeDirectoryName } from '../docker/volumes.ts'
 import { Area, directoriesIn, exists, makeDirectory, move } from './area.ts'
 import { type EngineVolume, EngineVolumes } from './engine-volumes.ts'
 import { createSubvolume, Pool, requireSpace, spareSpaceOf } from './pool.ts'
-import { failure, requireProgram, runScript, streamScript } from './scripts.ts'
+import { failure, incomplete, requireProgram, runScript, streamScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
 
+/** The warnings of tar that mean no loss: about sockets, times in the future, and header fields of other programs. */
+const harmless = '--warning=no-file-ignored --warning=no-timestamp --warning=no-unknown-keyword'
 /** ACLs travel as extended attributes, which have numbers. `--acls` would write the names of this machine's users. */
-const tar = `tar -f - -C "$1" -b 256 --numeric-owner --xattrs --xattrs-include='*'`
+const tar = `tar -f - -C "$1" -b 256 --numeric-owner --xattrs --xattrs-include='*' ${harmless}`
+/** These attributes are settings of btrfs, such as compression. Other file systems refuse them. */
+const withoutBtrfsSettings = '--xattrs-exclude=btrfs.*'
 const pack = `exec ${tar} -c --sparse --sort=name --format=posix --pax-option=delete=atime,delete=ctime .`
 /** tar accepts an archive that ends between two members. With `-R`, it says whether it has seen the end marker. */
-const unpack = `end=$(${tar} -xpR)
+const unpack = `end=$(${tar} -xpR \${2:+"$2"})
 case $end in *'Block of NULs'*) ;; *) echo 'the archive is cut short' >&2; exit 1 ;; esac
 cat >/dev/null; sync -f "$1"`
-const copy = 'cp -aT --reflink=auto "$2" "$1"; sync -f "$1"'
+/** With `-a` alone, cp silently leaves out the attributes that it cannot set. */
+const copy = 'cp -aT --preserve=xattr --reflink=auto "$2" "$1"; sync -f "$1"'
 /**
  * A stream may share the data of files that are already there, so it must see only the snapshots of its own set.
  * `-m`: btrfs finds the parent snapshot from there, even if the pool is below a bind mount.
  */
 const receive = 'btrfs -q receive --chroot -m "$1" "$2"; sync -f "$2"'
+const firstSubvolume = 'all=$(btrfs subvolume list -o "$1"); echo "$all" | head -n 1 | head -c 500'
 /** A stream waits for the pool to grow after each such part. */
 const growEveryBytes = 64 * 2 ** 20
 const labelsBytesMax = 2 ** 20
@@ -103,7 +109,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   async *readVolume(name: string, tree: string | undefined, signal: AbortSignal): Port.Bytes {
     const args = [await this.#dataOf(name, tree)]
-    yield* streamScript({ what: `read volume ${name}`, text: pack, args, signal })
+    yield* streamScript({ what: `read volume ${name}`, text: pack, args, signal, isStrict: true })
   }
 
   writeVolume(
@@ -124,7 +130,16 @@ export class SystemVolumeStore implements Port.VolumeStore {
           await runScript({ what, text: copy, args: [built, await this.#dataOf(name)], signal })
         else if (content !== 'empty') {
           const input = tree.isPooled ? this.#makingRoom(content) : content
-          await runScript({ what, text: unpack, args: [built], input, writesOnly: built, signal })
+          const args = tree.isPooled ? [built] : [built, withoutBtrfsSettings]
+          await runScript({
+            what,
+            text: unpack,
+            args,
+            input,
+            writesOnly: built,
+            signal,
+            isStrict: true,
+          })
         }
         await rename(target, path.join(partial, 'old')).catch(ifMissing)
         await move(path.join(partial, 'labels'), path.join(data, '.labels', name))
@@ -204,6 +219,17 @@ export class SystemVolumeStore implements Port.VolumeStore {
         args,
         isUnprivileged: true,
       })
+    })
+  }
+
+  requireWholeSnapshots(tree: string): Promise<void> {
+    const what = 'copy the volumes'
+    return coded(what, async () => {
+      const args = [(await this.#openPool()).at('trees', tree, 'data')]
+      const first = (await runScript({ what, text: firstSubvolume, args })).trim()
+      if (first === '') return
+      const nested = first.split(`${tree}/data/`).at(-1)
+      throw incomplete(what, `${nested} is a btrfs subvolume, which a snapshot leaves out`)
     })
   }
 

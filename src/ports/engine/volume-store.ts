@@ -7,7 +7,8 @@
  *
  * What a method has done is durable when it resolves. If it rejects, or the machine loses power, it can be repeated, and
  * `list` shows no partial volume and no partial snapshot. Methods reject with JGD_VOLUME_NO_SPACE, JGD_TOOL_MISSING,
- * JGD_COMMAND_FAILED or JGD_ENGINE_DOWN.
+ * JGD_COMMAND_FAILED or JGD_ENGINE_DOWN. `readVolume` and `writeVolume` reject with JGD_VOLUME_INCOMPLETE if they cannot
+ * keep something, such as an extended attribute.
  */
 
 export interface VolumeStore {
@@ -53,6 +54,8 @@ export interface VolumeStore {
   deleteAside(id: string): Promise<void>
 
   takeSnapshot(tree: string, snapshot: SnapshotName): Promise<void>
+  /** Rejects with JGD_VOLUME_INCOMPLETE if the tree has a subvolume in it, which a snapshot leaves out. */
+  requireWholeSnapshots(tree: string): Promise<void>
   /** Creates a tree in the pool. It replaces a tree with this id that was never installed. */
   createTree(tree: string, from: SnapshotName): Promise<void>
   /** The stream of `btrfs send`. With `parent`, a snapshot of the same set, it has only the changes. */

@@ -155,6 +155,13 @@ t.test('a unit that has not stopped leaves the last round incomplete', async (t)
   t.equal((await untilFailedOver(cluster)).loss?.lastRound, 'failed')
 })
 
+t.test('a nested subvolume leaves the last round incomplete', async (t) => {
+  const { cluster, owner } = await startOwner()
+  owner.engine.volumeTools.hasNestedSubvolume = true
+  await shutDown(cluster, owner)
+  t.equal((await untilFailedOver(cluster)).loss?.lastRound, 'failed')
+})
+
 t.test('only the owner can ask a standby for a round', async (t) => {
   const { cluster, owner, standbys } = await startOwner()
   const { id, epoch } = setOf(cluster)!

@@ -32,7 +32,7 @@ await project.write(
   db: {image: "busybox:jangada", restart: always, stop_grace_period: 30s, ${onDataHosts}, volumes: [data:/data], command: [sh, -c,
     "trap 'sleep 1; echo closed >>/data/log; exit 0' TERM; echo opened >>/data/log; while :; do sleep 1 & wait; done"]}
 volumes:
-  data: {x-copy-interval: 168h, x-failover: {after: 8s}}
+  data: {x-copy-interval: 24h, x-failover: {after: 8s}}
 `,
 )
 await project.run('jangada compose up')

@@ -4668,12 +4668,13 @@ export interface VolumeOperation {
    * @min 0
    */
   resumedMs?: number
-  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. */
+  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. If the owner has shut down in order, `lastRound` is `complete` when nothing is lost, and otherwise `failed`. */
   loss?: {
     /** @min 0 */
     copyMs: number
     /** @min 0 */
     lossMs: number
+    lastRound?: 'complete' | 'failed'
   }
   /** Why the operation has failed. */
   error?: {
@@ -4704,12 +4705,13 @@ export interface VolumePlan {
    * @minItems 1
    */
   volumes: readonly string[]
-  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. */
+  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. If the owner has shut down in order, `lastRound` is `complete` when nothing is lost, and otherwise `failed`. */
   loss?: {
     /** @min 0 */
     copyMs: number
     /** @min 0 */
     lossMs: number
+    lastRound?: 'complete' | 'failed'
   }
   /** The name of the machine that had the volumes. */
   from: string

@@ -35,7 +35,7 @@ export function noVolumeStore(): VolumeStore {
     ...{ reserve: refuse, describe: refuse, readVolume: refuse, writeVolume: refuse },
     ...{ install: refuse, release: refuse, setTreeAside: refuse, deleteTree: refuse },
     ...{ deleteAside: refuse, takeSnapshot: refuse, createTree: refuse, send: refuse },
-    ...{ receive: refuse, deleteSnapshot: refuse },
+    ...{ receive: refuse, deleteSnapshot: refuse, requireWholeSnapshots: refuse },
   }
 }
 
@@ -55,6 +55,8 @@ interface SendStream extends Omit<Snapshot, 'directories'> {
 export class VolumeTools {
   /** False for a machine without the programs for a pool. */
   hasBtrfs = true
+  /** True while the trees in the pool have a subvolume, which snapshots leave out. */
+  hasNestedSubvolume = false
   /** The longest time that one step takes, such as sending one chunk. */
   stepMsMax = 20
   /** How long it takes to find the size of a volume. */
@@ -215,6 +217,13 @@ export class SimulatedVolumeStore implements VolumeStore {
     const snapshot = { set, id, uuid: this.#random.uint32(), directories }
     if (!this.#disk.snapshots.has(keyOf(snapshot)))
       this.#disk.snapshots.set(keyOf(snapshot), snapshot)
+  }
+
+  async requireWholeSnapshots(tree: string): Promise<void> {
+    await this.#wait(2)
+    this.#tree(tree)
+    if (this.#tools.hasNestedSubvolume)
+      throw new JangadaError('JGD_VOLUME_INCOMPLETE', 'a snapshot leaves out a subvolume')
   }
 
   async createTree(id: string, from: SnapshotName): Promise<void> {
