@@ -22,6 +22,7 @@ const regressionsOfTheApi = [
   'test/regressions/security/one-tls-handshake',
   'test/regressions/security/pending-machine',
   'test/regressions/security/revoked-token',
+  'test/regressions/security/worker-poses',
   'test/regressions/security/worker-suggests',
   'test/regressions/start-replace-returns',
 ]

@@ -147,6 +147,11 @@ export const errorCodes = {
    * the CA, try again in a minute.
    */
   JGD_PIN_MISMATCH: entry(502, 'check the address and the token'),
+  /**
+   * A machine that was admitted as a worker answers at that address, and no voter that it names does. Nothing secret was
+   * sent.
+   */
+  JGD_NOT_A_VOTER: entry(502, 'use the address of a machine that may vote'),
   /** The cluster does not know the key of this machine or user. */
   JGD_KEY_UNKNOWN: entry(403, 'a machine joins again; for a user, `jangada cluster user add`'),
   /** The machine waits until an operator admits it. */

@@ -1,10 +1,11 @@
 /**
  * Keeps this machine's certificate valid for clients such as browsers and curl: renews it before it expires,
- * when it lacks an address of the machine, and after a rotation of the CA. Connections between machines do not
+ * when it lacks an address or the role of the machine, and after a rotation of the CA. Connections between machines do not
  * depend on renewal, because they identify a machine by its key.
  */
 import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import { describeError } from '../base/errors.ts'
+import type { RoleCeiling } from '../base/machines/role-ceiling.ts'
 import { caCertificate, caRange } from '../core/records/keyspace.ts'
 import { joinPem } from '../core/trust/ca.ts'
 import { renewalReason } from '../core/trust/certificate.ts'
@@ -42,9 +43,11 @@ const msPerRenewal = 20
 export interface RenewalOptions {
   readonly files: IdentityFiles
   readonly key: KeyPair
-  /** The addresses at which clients reach this machine now: its own, and floating ones. */
+  /** The addresses at which clients reach this machine now: first its own, then floating ones. */
   readonly addresses: () => readonly string[]
-  /** The owners of these listeners call them when `addresses` may have changed. */
+  /** That of the machine's admission. Undefined while it is unknown. */
+  readonly roleCeiling: () => RoleCeiling | undefined
+  /** The owners of these listeners call them when `addresses` or `roleCeiling` may have changed. */
   readonly addressSources: readonly { readonly listeners: Set<() => void> }[]
   readonly machineCount: () => number
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
@@ -115,7 +118,7 @@ class CertificateKeeper implements RangeCopy {
 
   /** Never rejects. */
   async #check(): Promise<void> {
-    const { crypto, clock, addresses, log } = this.#options
+    const { crypto, clock, log } = this.#options
     try {
       await this.#adoptCa()
     } catch (error) {
@@ -128,13 +131,20 @@ class CertificateKeeper implements RangeCopy {
       this.#parsedCertificate = { files: this.#files, facts }
     }
     const { facts } = this.#parsedCertificate
-    const reason =
-      facts === undefined ? reasonAfterRotation : renewalReason(facts, addresses(), clock.wallMs())
+    const reason = facts === undefined ? reasonAfterRotation : this.#renewalReason(facts)
     const nowMs = clock.monotonicMs()
     if (reason === undefined) this.#lastAttempt = undefined
     else if (nowMs >= this.#renewAtMs && !this.#isBackingOff(reason, nowMs))
       await this.#renew(reason)
     if (reason !== undefined) this.checkSoon()
+  }
+
+  #renewalReason(facts: CertificateFacts): string | undefined {
+    const roleCeiling = this.#options.roleCeiling() ?? facts.roleCeiling
+    const all = this.#options.addresses()
+    // The CA signs no floating address for a worker.
+    const addresses = roleCeiling === 'voter' ? all : all.slice(0, 1)
+    return renewalReason(facts, { roleCeiling, addresses }, this.#options.clock.wallMs())
   }
 
   /**

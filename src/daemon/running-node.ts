@@ -537,6 +537,7 @@ export class RunningNode {
       files: this.#identityFiles,
       key,
       addresses: () => [this.#address, ...this.#startedAgent().floatingAddresses.certified],
+      roleCeiling: () => core.ownRoleCeiling,
       addressSources: [core, this.#startedAgent().floatingAddresses],
       machineCount: () => core.machineCount,
       store: core.store,

@@ -584,6 +584,11 @@ export class ClusterCore {
     return this.isRestrictedWorker({ machineId: machine, roleCeiling, keyHash: key.keyHash })
   }
 
+  /** Undefined until this machine has read its admission. */
+  get ownRoleCeiling(): RoleCeiling | undefined {
+    return this.#listedKeys.listedRoleCeilingOf(this.#options.machineId)
+  }
+
   /** False on a restricted worker, and on a member that an operator has admitted again as a worker. */
   get mayThisMachineBootOthers(): boolean {
     const { machineId: machine, key } = this.#options

@@ -1,4 +1,5 @@
 import t from 'tap'
+import type { RoleCeiling } from '../../src/base/machines/role-ceiling.ts'
 import { clusterId, machineId } from '../../src/base/ids.ts'
 import { SeededRandom } from '../support/random.ts'
 import { JangadaError } from '../../src/base/errors.ts'
@@ -50,7 +51,7 @@ async function makeCa(crypto: Crypto, store: LocalAccess) {
 }
 
 /** A machine whose certificate was created at the current time of its clock. */
-async function machine() {
+async function machine(roleCeiling: RoleCeiling = 'voter') {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random)
   const clock = new SimulatedClock(time, random)
@@ -63,9 +64,11 @@ async function machine() {
   } as const
   const { access } = localStore()
   const ca = await makeCa(crypto, access)
+  const admission = { roleCeiling }
   const issue = (addresses: readonly string[]): Promise<string> =>
     issueCertificate(crypto, ca.current, clock.wallMs(), {
       ...ids,
+      roleCeiling: admission.roleCeiling,
       publicKeySpki: key.publicKeySpki,
       addresses,
     })
@@ -86,6 +89,7 @@ async function machine() {
       files: { ...files, ...stored },
       ...{ key, crypto, clock },
       addresses: () => [state.address, ...state.floating],
+      roleCeiling: () => admission.roleCeiling,
       addressSources: [state],
       disk: new SimulatedDisk(random).mount(),
       log: silent,
@@ -107,7 +111,20 @@ async function machine() {
   t.teardown(() => stop.abort())
   const facts = () => crypto.readCertificate(renewed.at(-1) ?? '', files.caCertificatePem)
   const issueNow = (): Promise<string> => issue([state.address])
-  return { time, clock, state, renewed, startRenewal, facts, changes, crypto, ca, issueNow, files }
+  return {
+    admission,
+    time,
+    clock,
+    state,
+    renewed,
+    startRenewal,
+    facts,
+    changes,
+    crypto,
+    ca,
+    issueNow,
+    files,
+  }
 }
 
 t.test(
@@ -219,4 +236,16 @@ t.test('after a recovery loses a CA rotation, a machine still accepts the next C
   await ca.rotate()
   await time.runFor(minuteMs)
   t.equal(changes.at(-1)?.caCertificatePem, ca.current.certificatePem)
+})
+
+t.test('a worker that is allowed to vote gets a certificate that says so', async (t) => {
+  const { admission, state, time, renewed, startRenewal, facts } = await machine('worker')
+  state.floating = ['10.0.0.50']
+  startRenewal()
+  await time.runFor(minuteMs)
+  t.same(renewed, [])
+  admission.roleCeiling = 'voter'
+  await time.runFor(minuteMs)
+  t.equal(renewed.length, 1)
+  t.match(await facts(), { roleCeiling: 'voter', addresses: { 2: '10.0.0.50' } })
 })

@@ -428,6 +428,7 @@ export class SimulatedProcess {
       entropy,
       crypto,
       addresses: () => [address(), ...this.#agent!.floatingAddresses.certified],
+      roleCeiling: () => core.ownRoleCeiling,
       addressSources: [core, this.#agent!.floatingAddresses],
       store: core.store,
       clock: this.clock,

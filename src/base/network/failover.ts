@@ -17,3 +17,9 @@ export const validAddresses = (items: readonly unknown[]): string[] =>
     .filter((each) => typeof each === 'string')
     .filter((each) => Number(/^(?:\d{1,3}\.){3}\d{1,3}:(\d{1,5})$/.exec(each)?.[1]) <= 65_535)
     .slice(0, addressesMax)
+
+/** Splits `HOST:PORT`. */
+export function splitAddress(address: string): { readonly host: string; readonly port: number } {
+  const colon = address.lastIndexOf(':')
+  return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }
+}

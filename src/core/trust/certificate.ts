@@ -5,6 +5,8 @@
  * warning, but the key stays valid while an admission record lists it.
  */
 import { isMachineId, type ClusterId, type MachineId } from '../../base/ids.ts'
+import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
+import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
 import { refuse, type Refusal } from './refusal.ts'
 
 const dayMs = 86_400_000
@@ -22,7 +24,7 @@ const certificateLifetimeMs = 90 * dayMs
  * Certificates are backdated by this much, to tolerate clocks that are behind the issuer's.
  */
 export const backdateMs = 3_600_000
-/** A DNS name in the certificate of every machine. */
+/** A DNS name in the certificate of every machine that may vote. */
 export const commonDnsName = 'jangada'
 
 /** The maximum number of names in one certificate. */
@@ -39,15 +41,29 @@ export const certificateLifetime = (nowMs: number): Lifetime => ({
 })
 
 /**
- * The names in a machine's certificate. The machine chooses the IP addresses, but not the DNS names: browsers
+ * The names in a machine's certificate. A machine that may vote chooses the IP addresses, but not the DNS names: browsers
  * may trust the CA, so the CA must not sign names of hosts outside the cluster.
+ *
+ * curl and browsers check only the name before they send a token. So a worker gets none that also stands for a voter, as
+ * 127.0.0.1 does through a tunnel. Its address must be in the canonical form, in which the caller has compared it.
  */
-export function alternativeNames(id: MachineId, addresses: readonly string[]): readonly string[] {
+export function alternativeNames(
+  id: MachineId,
+  roleCeiling: RoleCeiling,
+  addresses: readonly string[],
+): readonly string[] {
+  if (roleCeiling === 'worker')
+    return [`${id}.${commonDnsName}`, ...addresses.filter(isCanonicalRemoteIpv4)]
   const names = [commonDnsName, `${id}.${commonDnsName}`, '127.0.0.1', '::1']
   for (const address of addresses) {
     if (isIpAddress(address) && !names.includes(address)) names.push(address)
   }
   return names.slice(0, alternativeNamesMax)
+}
+
+function isCanonicalRemoteIpv4(text: string): boolean {
+  const address = parseIpv4(text)
+  return address !== undefined && formatIpv4(address) === text && !/^(0|127)\./.test(text)
 }
 
 const isIpv4 = (text: string): boolean =>
@@ -82,20 +98,28 @@ export function checkCertificate(
   return { kind: 'ours', machineId: claim.machineId }
 }
 
+interface Certified {
+  readonly roleCeiling: RoleCeiling
+  readonly addresses: readonly string[]
+}
+
 /**
- * Why a machine needs a new certificate; undefined while the current one is good. `wanted`: the addresses at
- * which clients reach this machine. Machines check neither dates nor addresses, but curl, browsers and
- * fleetctl do.
+ * Why a machine needs a new certificate; undefined while the current one is good. `wanted` has the machine's role ceiling, which
+ * the CLI checks, and the addresses at which clients reach it. Machines check neither dates nor addresses, but curl,
+ * browsers and fleetctl do.
  */
 export function renewalReason(
-  certificate: Lifetime & { readonly addresses: readonly string[] },
-  wanted: readonly string[],
+  certificate: Lifetime & Certified,
+  wanted: Certified,
   nowMs: number,
 ): string | undefined {
   const { notBeforeMs, notAfterMs, addresses } = certificate
   if (nowMs < notBeforeMs) return 'it is not valid yet, because a clock is or was wrong'
   if (nowMs >= notAfterMs) return 'it has expired'
   if (nowMs >= notBeforeMs + (2 * (notAfterMs - notBeforeMs)) / 3) return 'it expires soon'
-  const missing = wanted.find((address) => isIpv4(address) && !addresses.includes(address))
+  if (certificate.roleCeiling !== wanted.roleCeiling) return 'it names another role'
+  const missing = wanted.addresses.find(
+    (address) => isIpv4(address) && !addresses.includes(address),
+  )
   return missing === undefined ? undefined : `it does not name ${missing}`
 }

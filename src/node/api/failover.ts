@@ -18,7 +18,6 @@ export const withFailoverHeaders = (context: ApiContext, group: RouteGroup): Rou
   routes: group.routes.map((route) => ({
     ...route,
     handler: (request, reply) =>
-      request.caller.kind !== 'anonymous' &&
       (request.headers[addressesHeader] ?? request.headers[requireQuorumHeader]) !== undefined
         ? answerHeaders(context, request, reply).then(() => route.handler(request, reply))
         : route.handler(request, reply),
@@ -32,12 +31,20 @@ export const withFailoverHeaders = (context: ApiContext, group: RouteGroup): Rou
   },
 })
 
-/** A node without a quorum sends no addresses, because its list may be older than the client's. */
+/**
+ * A node without a quorum sends no addresses, because its list may be older than the client's. Only a restricted worker
+ * answers a client without a credential, because no client sends it one.
+ */
 async function answerHeaders(
   context: ApiContext,
-  { headers }: ApiRequest,
+  { headers, caller, client }: ApiRequest,
   reply: ApiReply,
 ): Promise<void> {
+  if (caller.kind === 'anonymous') {
+    if (context.apiForwarder?.() !== undefined && client.listener === 'tls')
+      reply.headers({ [addressesHeader]: (await readAddresses(context, [])).join(',') })
+    return
+  }
   const { hasQuorum, voters } = await readMemberView(context)
   if (hasQuorum)
     reply.headers({ [addressesHeader]: (await readAddresses(context, voters)).join(',') })

@@ -50,6 +50,7 @@ import { machines, members } from '../../core/records/keyspace.ts'
 import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type JoiningMachine, checkProof, type CheckedProof } from './proof.ts'
+import { certifiableAddresses } from './worker-address.ts'
 
 /** The time after which a waiting machine may ask again. */
 const retryAfterMs = 2_000
@@ -349,7 +350,10 @@ async function toResponse(
   const { clusterId, crypto, store } = context
   const wallMs = await clusterWallMs(context)
   if (roleCeiling === undefined) return { state: 'pending', machineId, retryAfterMs, wallMs }
-  const holder = { clusterId, machineId, roleCeiling, publicKeySpki, addresses: [facts.address] }
+  const { address } = facts
+  const addresses =
+    roleCeiling === 'voter' ? [address] : await certifiableAddresses(store, machineId, address)
+  const holder = { clusterId, machineId, roleCeiling, publicKeySpki, addresses }
   return {
     state: 'admitted',
     machineId,

@@ -4,7 +4,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { machineId as toMachineId, type ClusterId, type MachineId } from '../../base/ids.ts'
-import { admissions } from '../../core/records/keyspace.ts'
+import { admissions, machines } from '../../core/records/keyspace.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
 import { joinPem } from '../../core/trust/ca.ts'
 import { alternativeNames, certificateLifetime } from '../../core/trust/certificate.ts'
@@ -14,6 +14,7 @@ import { readRecord } from '../cluster-state/record-access.ts'
 import type { ClusterCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
 import type { RenewRequest } from './messages.ts'
+import { certifiableAddresses } from './worker-address.ts'
 
 export interface CertificateHolder {
   readonly clusterId: ClusterId
@@ -36,14 +37,14 @@ export async function issueCertificate(
   const certificatePem = await crypto.issueCertificate(ca, {
     ...holder,
     ...certificateLifetime(nowMs),
-    alternativeNames: alternativeNames(holder.machineId, addresses),
+    alternativeNames: alternativeNames(holder.machineId, holder.roleCeiling, addresses),
   })
   return joinPem([certificatePem, ca.chainPem])
 }
 
 /**
  * Issues a new certificate for an admitted machine that still holds its key, however old its last
- * certificate is. Rejects with:
+ * certificate is. A worker gets at most the address in its record, whatever it asks for. Rejects with:
  * - JGD_BAD_REQUEST if the certificate request is not valid.
  * - JGD_KEY_UNKNOWN if the peer is not admitted, or the request is for a new key. With a new key, it must enrol again.
  * - JGD_NOT_LEADER if this machine does not hold the CA's key.
@@ -76,12 +77,16 @@ export async function renewCertificate(
     })
   }
   const ca = await context.clusterKeys.requireCa()
+  const machineId = toMachineId(peer.machineId)
+  const { roleCeiling } = admission.value
+  const { address } = (await readRecord(store, machines, machineId))?.value ?? admission.value
   const holder = {
     clusterId,
-    machineId: toMachineId(peer.machineId),
-    roleCeiling: admission.value.roleCeiling,
+    machineId,
+    roleCeiling,
     publicKeySpki: csr.publicKeySpki,
-    addresses,
+    addresses:
+      roleCeiling === 'voter' ? addresses : await certifiableAddresses(store, machineId, address),
   }
   return {
     certificatePem: await issueCertificate(crypto, ca, context.clock.wallMs(), holder),

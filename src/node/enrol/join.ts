@@ -1,7 +1,7 @@
 /**
  * The joining machine's side of an admission. The machine knows the pin (the hash of the cluster CA's public key).
  * It also has a proof that it may join: a join token, or the nonce from its boot script. It sends the
- * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
+ * proof only to a machine that may vote and whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
  * stores anything. A machine that must wait repeats its request.
  */
 import { parseJson } from '../../base/encoding/parse-json.ts'
@@ -75,6 +75,7 @@ const pollMsMax = 10_000
 /** Transient errors. Any other refusal is final. */
 const transientErrors: ReadonlySet<ErrorCode> = new Set([
   'JGD_UNREACHABLE',
+  'JGD_NOT_A_VOTER',
   'JGD_NO_QUORUM',
   'JGD_NOT_LEADER',
   'JGD_OUTCOME_UNKNOWN',

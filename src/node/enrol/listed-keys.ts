@@ -61,6 +61,10 @@ export class ListedKeys implements RangeCopy {
     return this.#listed.get(machineId)?.keyHash
   }
 
+  listedRoleCeilingOf(machineId: string): RoleCeiling | undefined {
+    return this.#listed.get(machineId)?.roleCeiling
+  }
+
   /**
    * The role ceiling of an accepted peer. Falls back to the ceiling in the certificate until the local records
    * contain the peer's key.

@@ -2,16 +2,18 @@
 import { type ClientRequest as RawRequest, type IncomingMessage, request as send } from 'node:http'
 import { connect as connectSocket, type Socket } from 'node:net'
 import { pipeline, Readable } from 'node:stream'
+import type { TLSSocket } from 'node:tls'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { splitAddress } from '../../base/network/failover.ts'
 import type {
   ClientRequest,
   ClientResponse,
+  Failover,
   HttpClient,
   NodeTarget,
 } from '../../ports/network/http-client.ts'
 import type { PinnedTarget } from '../../ports/network/pinned-https.ts'
 import type { FailoverClient } from './failover.ts'
-import type { PinnedConnection } from './pinned-https.ts'
 
 /** The limit for connecting only. The response may take longer. */
 const connectTimeoutMs = 10_000
@@ -23,26 +25,38 @@ const keepAliveMs = 15_000
  */
 export function openHttpClient(given: NodeTarget): HttpClient {
   let failoverClient: FailoverClient | undefined
+  const sendTo = async (target: Target, request: ClientRequest, failover: Failover | undefined) => {
+    if (target.kind === 'socket' || failover === undefined) {
+      const socket = await connectTo(target, request.signal)
+      return responseOf(await sendRequest(socket, target, request), target)
+    }
+    const { FailoverClient } = await import('./failover.ts')
+    failoverClient ??= new FailoverClient(`${target.host}:${target.port}`, failover)
+    const targetAt = (address: string) => ({ ...target, ...splitAddress(address) })
+    let used = target
+    const response = await failoverClient.request(request, {
+      connect: (address, signal) => connectTls(targetAt(address), signal),
+      send: ({ address, socket }, headers) =>
+        sendRequest(socket, (used = targetAt(address)), request, headers),
+    })
+    return responseOf(response, used)
+  }
+  let failover = given.kind === 'socket' ? undefined : given.failover
   return {
     request: async (request) => {
       const target = await withCertificates(given)
-      if (target.kind === 'socket' || target.failover === undefined) {
-        const socket = await connectTo(target, request.signal)
-        return responseOf(await sendRequest(socket, target, request), target)
+      try {
+        return await sendTo(target, request, failover)
+      } catch (error) {
+        if (target.kind === 'socket' || !isJangadaError(error, 'JGD_NOT_A_VOTER')) throw error
+        // A worker answers at the endpoint, and no node has acted on the request.
+        const { askForVoters } = await import('./pinned-https.ts')
+        const addresses = await askForVoters(target, connectDeadline(request.signal))
+        if (addresses.length === 0) throw error
+        failover = { known: { addresses }, onChange: failover?.onChange ?? (async () => {}) }
+        failoverClient = undefined
+        return sendTo(target, request, failover)
       }
-      const { FailoverClient } = await import('./failover.ts')
-      failoverClient ??= new FailoverClient(`${target.host}:${target.port}`, target.failover)
-      const targetAt = (address: string) => {
-        const colon = address.lastIndexOf(':')
-        return { ...target, host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }
-      }
-      let used = target
-      const response = await failoverClient.request(request, {
-        connect: (address, signal) => connectTls(targetAt(address), signal),
-        send: ({ address, socket }, headers) =>
-          sendRequest(socket, (used = targetAt(address)), request, headers),
-      })
-      return responseOf(response, used)
     },
   }
 }
@@ -62,22 +76,22 @@ async function withCertificates(target: NodeTarget): Promise<Target> {
 async function connectTls(
   target: Target & PinnedTarget,
   signal: AbortSignal | undefined,
-): Promise<PinnedConnection> {
+): Promise<TLSSocket> {
   const { connectPinned } = await import('./pinned-https.ts')
   if (signal?.aborted === true) throw unreachableError(target, signal.reason)
-  const timeout = AbortSignal.timeout(connectTimeoutMs)
-  const connection = await connectPinned(
-    target,
-    signal === undefined ? timeout : AbortSignal.any([timeout, signal]),
-  )
+  const socket = await connectPinned(target, connectDeadline(signal))
   // TCP keepalive detects a machine that has lost power. A read timeout is unsuitable, because a command such as
   // `run` may get no data for a long time.
-  connection.socket.setKeepAlive(true, keepAliveMs)
-  return connection
+  return socket.setKeepAlive(true, keepAliveMs)
+}
+
+function connectDeadline(signal: AbortSignal | undefined): AbortSignal {
+  const timeout = AbortSignal.timeout(connectTimeoutMs)
+  return signal === undefined ? timeout : AbortSignal.any([timeout, signal])
 }
 
 function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
-  if (target.kind !== 'socket') return connectTls(target, signal).then(({ socket }) => socket)
+  if (target.kind !== 'socket') return connectTls(target, signal)
   return new Promise((resolve, reject) => {
     const socket = connectSocket({ path: target.path })
     socket.once('error', (error) => reject(unreachableError(target, error)))

@@ -1,9 +1,7 @@
 /**
  * Sends each request to the first node of a cluster that answers, and learns the cluster's addresses from the responses.
  *
- * The target's own address is the user's choice, and any node of the cluster may answer there. Everything else needs
- * the certificate of a machine that may vote: only such a machine can name addresses, or get credentials at one. So
- * neither a lie nor a reused address leads a token to a restricted worker.
+ * The transport connects only to machines that may vote. So neither a lie nor a reused address leads a token to a worker.
  */
 import type { IncomingMessage } from 'node:http'
 import type { TLSSocket } from 'node:tls'
@@ -15,8 +13,6 @@ import {
   validAddresses,
 } from '../../base/network/failover.ts'
 import type { ClientRequest, Failover, KnownAddresses } from '../../ports/network/http-client.ts'
-import { factsOf } from '../crypto/certificates.ts'
-import type { PinnedConnection } from './pinned-https.ts'
 
 /** A machine that is off drops packets silently, so the next attempt begins after this delay, as in RFC 8305. */
 const attemptDelayMs = 250
@@ -28,18 +24,14 @@ const searchMs = 3000
 const searchPauseMs = 30_000
 
 export interface Transport {
-  /** Resolves once the node has proved that it belongs to the cluster. */
-  connect(address: string, signal: AbortSignal): Promise<PinnedConnection>
-  send(
-    node: Pick<Connected, 'address' | 'socket'>,
-    headers: Record<string, string>,
-  ): Promise<IncomingMessage>
+  /** Resolves once the node has proved that it belongs to the cluster, and may vote. */
+  connect(address: string, signal: AbortSignal): Promise<TLSSocket>
+  send(node: Connected, headers: Record<string, string>): Promise<IncomingMessage>
 }
 
 interface Connected {
   readonly address: string
   readonly socket: TLSSocket
-  readonly mayVote: boolean
 }
 
 export class FailoverClient {
@@ -105,7 +97,7 @@ export class FailoverClient {
     }
     this.#hasAnswered = true
     const listed = validAddresses(String(response.headers[addressesHeader]).split(','))
-    const addresses = node.mayVote && listed.length > 0 ? listed : this.#known.addresses
+    const addresses = listed.length > 0 ? listed : this.#known.addresses
     const isLearned = node.address !== this.#endpoint && addresses.includes(node.address)
     const known = { addresses, ...(isLearned && { lastUsed: node.address }) }
     if (!sameJson(known, this.#known)) await this.#onChange((this.#known = known))
@@ -126,17 +118,11 @@ export class FailoverClient {
       if (end.signal.aborted) break
       const attempt = transport
         .connect(address, AbortSignal.any([signal, end.signal]))
-        .then(({ socket, leaf }) => {
-          const mayVote = factsOf(leaf)?.roleCeiling === 'voter'
-          if (end.signal.aborted || !(mayVote || address === this.#endpoint)) {
-            socket.destroy()
-            throw new JangadaError(
-              'JGD_UNREACHABLE',
-              `no machine that may vote answers at ${address}`,
-            )
-          }
+        .then((socket) => {
+          if (end.signal.aborted) socket.destroy()
+          end.signal.throwIfAborted()
           end.abort()
-          return { address, socket, mayVote }
+          return { address, socket }
         })
       attempts.push(attempt)
       const isPatient = this.#hasAnswered && attempts.length === 1

@@ -1,12 +1,13 @@
 /**
  * Implements `ports/PinnedHttps`: HTTPS to a server that is verified by a pin, which is the hash of its CA's public
- * key.
+ * key. Only a machine that may vote gets a request: a worker is a member of the cluster too, but is not trusted.
  */
 import type { X509Certificate } from 'node:crypto'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { connect as tlsConnect, type TLSSocket } from 'node:tls'
 import { readAtMost } from '../../base/encoding/bytes.ts'
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { addressesHeader, splitAddress, validAddresses } from '../../base/network/failover.ts'
 import type {
   PinnedHttps,
   PinnedRequest,
@@ -14,6 +15,7 @@ import type {
   PinnedTarget,
 } from '../../ports/network/pinned-https.ts'
 import {
+  factsOf,
   hashPublicKey,
   isServerCertificate,
   issuerKeys,
@@ -22,12 +24,18 @@ import {
 
 /** OpenSSL reports one of these, depending on its version, when a server answers the handshake in plain text. */
 const noTlsCodes = new Set(['ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'])
+/** A node's answer to `GET /health` is a line of JSON. */
+const healthBytesMax = 4096
 
 export function nodePinnedHttps(): PinnedHttps {
   return {
     request: async (target, request) => {
       const deadline = AbortSignal.timeout(request.timeoutMs)
-      const { socket } = await connectPinned(target, deadline)
+      const socket = await connectPinned(target, deadline).catch(async (error: unknown) => {
+        if (!isJangadaError(error, 'JGD_NOT_A_VOTER')) throw error
+        const addresses = await askForVoters(target, deadline)
+        return connectToAny(addresses, target.pin, deadline).catch(() => Promise.reject(error))
+      })
       try {
         return await exchange(socket, target, request, deadline)
       } finally {
@@ -37,20 +45,67 @@ export function nodePinnedHttps(): PinnedHttps {
   }
 }
 
-export interface PinnedConnection {
-  readonly socket: TLSSocket
-  /** The server's certificate. `getPeerX509Certificate` returns it only once. */
-  readonly leaf: X509Certificate
+/**
+ * Opens a TLS connection. Resolves only after the server has proven that it matches the pin, and that it may vote.
+ * Rejects with JGD_UNREACHABLE, JGD_PIN_MISMATCH or JGD_NOT_A_VOTER.
+ */
+export async function connectPinned(
+  target: PinnedTarget,
+  deadline: AbortSignal,
+): Promise<TLSSocket> {
+  const { socket, leaf } = await connectToCluster(target, deadline)
+  if (factsOf(leaf)?.roleCeiling === 'voter') return socket
+  socket.destroy()
+  throw notAVoterError(target)
 }
 
 /**
- * Opens a TLS connection. Resolves only after the server has proven that it matches the pin. No request is sent
- * before that.
+ * Asks a worker for the voters' addresses, without a credential. It may lie, so each must pass `connectPinned`. Never
+ * rejects.
  */
-export function connectPinned(
+export async function askForVoters(
+  { host, port, pin }: PinnedTarget,
+  deadline: AbortSignal,
+): Promise<string[]> {
+  const target = { host, port, pin }
+  const connection = await connectToCluster(target, deadline).catch(() => undefined)
+  if (connection === undefined) return []
+  const request = {
+    method: 'GET',
+    path: '/health',
+    headers: { [addressesHeader]: 'list' },
+    responseBytesMax: healthBytesMax,
+  } as const
+  const { socket } = connection
+  const response = await exchange(socket, target, request, deadline).catch(() => undefined)
+  socket.destroy()
+  return validAddresses(response?.headers[addressesHeader]?.split(',') ?? [])
+}
+
+/** Keeps the first connection to a machine that may vote, and ends the other attempts. */
+async function connectToAny(
+  addresses: readonly string[],
+  pin: string,
+  deadline: AbortSignal,
+): Promise<TLSSocket> {
+  deadline.throwIfAborted()
+  const end = new AbortController()
+  const signal = AbortSignal.any([deadline, end.signal])
+  const attempts = addresses.map(async (address) => {
+    const socket = await connectPinned({ ...splitAddress(address), pin }, signal)
+    if (end.signal.aborted) socket.destroy()
+    end.signal.throwIfAborted()
+    end.abort()
+    return socket
+  })
+  return Promise.any(attempts)
+}
+
+/** `leaf` is the server's certificate, which `getPeerX509Certificate` returns only once. */
+function connectToCluster(
   target: PinnedTarget,
   deadline: AbortSignal,
-): Promise<PinnedConnection> {
+): Promise<{ readonly socket: TLSSocket; readonly leaf: X509Certificate }> {
   return new Promise((resolve, reject) => {
     const { identity } = target
     const socket = tlsConnect({
@@ -153,6 +208,17 @@ const noTlsError = ({ host, port }: PinnedTarget): JangadaError =>
     `cannot reach ${host}:${port}: this port does not speak TLS`,
     {
       hint: 'by default, the API is on port 7381; port 7380 has only plain HTTP, for the dashboard and monitoring',
+    },
+  )
+
+const notAVoterError = ({ host, port }: PinnedTarget): JangadaError =>
+  new JangadaError(
+    'JGD_NOT_A_VOTER',
+    `the node at ${host}:${port} was admitted as a worker, and no machine that may vote was reached through it`,
+    {
+      hint:
+        'no secret was sent; use the address of a machine that may vote. If this is such an address, a worker has ' +
+        'taken it: jangada docs access',
     },
   )
 

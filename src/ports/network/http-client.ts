@@ -1,11 +1,12 @@
 /**
  * An HTTP client for a node's API, over the node's Unix socket or over TLS. Over TLS, the client verifies the server
- * by the CA pin (the hash of the cluster CA's public key).
+ * by the CA pin (the hash of the cluster CA's public key). Only a machine that may vote gets the request. If a worker
+ * answers at the target's address, the client goes to a voter that the worker names.
  */
 export interface HttpClient {
   /**
-   * Resolves with any status once the response headers have arrived. Rejects with JGD_UNREACHABLE, or with
-   * JGD_PIN_MISMATCH when the server belongs to another cluster: in that case no secret has been sent.
+   * Resolves with any status once the response headers have arrived. Rejects with JGD_UNREACHABLE, or, before any secret
+   * is sent, with JGD_PIN_MISMATCH or JGD_NOT_A_VOTER.
    */
   request(request: ClientRequest): Promise<ClientResponse>
 }

@@ -2,12 +2,13 @@
  * HTTPS to a server that is authenticated only by the pin of its cluster's CA. The client sends no byte of a
  * request until the server has shown a certificate signed by the pinned CA. The pin is the hash of the CA's
  * SubjectPublicKeyInfo. Certificate dates are not checked, because a machine's clock may be wrong on its first boot.
+ * Only a machine that may vote gets the request. If a worker answers, the client goes to a voter that the worker names.
  */
 export interface PinnedHttps {
   /**
    * Resolves with the response, even for an HTTP error status. Rejects with JGD_PIN_MISMATCH when the server belongs
-   * to another cluster, with JGD_UNREACHABLE when it does not respond in time, or with JGD_TOO_LARGE when the
-   * response is too large.
+   * to another cluster, with JGD_NOT_A_VOTER when a worker leads to no voter, with JGD_UNREACHABLE when the server does not
+   * respond in time, or with JGD_TOO_LARGE when the response is too large.
    */
   request(target: PinnedTarget, request: PinnedRequest): Promise<PinnedResponse>
 }

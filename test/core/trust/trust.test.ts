@@ -359,17 +359,18 @@ t.test('a certificate must name the right cluster and machine', async (t) => {
     code: 'JGD_WRONG_CLUSTER',
   })
   t.match(checkCertificate(claim, cluster, machineId('b'.repeat(32))), { code: 'JGD_KEY_UNKNOWN' })
-  t.same(alternativeNames(id, ['10.0.0.1', 'bank.example', '10.0.0.999', 'fe80::1']).slice(4), [
-    '10.0.0.1',
-    'fe80::1',
-  ])
+  t.same(
+    alternativeNames(id, 'voter', ['10.0.0.1', 'bank.example', '10.0.0.999', 'fe80::1']).slice(4),
+    ['10.0.0.1', 'fe80::1'],
+  )
 })
 
 t.test('a certificate is renewed before it expires, and when the address changes', async (t) => {
   const dayMs = 86_400_000
-  const certificate = { ...certificateLifetime(nowMs), addresses: ['10.0.0.1'] }
+  const roleCeiling = 'voter' as const
+  const certificate = { ...certificateLifetime(nowMs), roleCeiling, addresses: ['10.0.0.1'] }
   const renewalReasonAfter = (days: number, address = '10.0.0.1') =>
-    renewalReason(certificate, [address], nowMs + days * dayMs)
+    renewalReason(certificate, { roleCeiling, addresses: [address] }, nowMs + days * dayMs)
   t.equal(renewalReasonAfter(59), undefined)
   t.equal(renewalReasonAfter(61), 'it expires soon')
   t.equal(renewalReasonAfter(425), 'it has expired')

@@ -86,7 +86,7 @@ t.test('curl, OpenSSL and tokens accept the cluster with any of its last five CA
     t.match((await openssl()).stdout, 'Verify return code: 0 (ok)', `openssl with CA ${at + 1}`)
     // A token contains the hash of the CA's key.
     const target = { host: '127.0.0.1', port, pin: key.keyHash }
-    const { socket } = await connectPinned(target, AbortSignal.timeout(60_000))
+    const socket = await connectPinned(target, AbortSignal.timeout(60_000))
     socket.destroy()
   }
   const stranger = await newCa()

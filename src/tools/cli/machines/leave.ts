@@ -135,7 +135,8 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
 
 /**
  * The id of the machine that the CLI connects to. Throws JGD_USAGE if a saved context is in use: the user might mean
- * the local machine, but the command would remove the machine at the context's endpoint.
+ * the local machine, but the command would remove the machine at the context's endpoint. The same holds for an https
+ * endpoint, because a voter answers in place of a worker.
  */
 async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<string> {
   const { context, endpoint } = await chooseNode(args)
@@ -143,6 +144,12 @@ async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<
     throw usageError(
       `the context ${context} is for another machine, so "leave" would not remove this one`,
       'jangada machine rm MACHINE; to remove this machine: jangada machine leave --context local',
+    )
+  }
+  if (endpoint !== undefined && !endpoint.startsWith('unix://')) {
+    throw usageError(
+      `"leave" removes the machine on which it runs, and another one may answer at ${endpoint}`,
+      'jangada machine rm MACHINE',
     )
   }
   return (await node.getNode()).machineId
