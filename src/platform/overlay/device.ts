@@ -2,6 +2,7 @@
  * Implements `ports/OverlayDevice` with iproute2, nftables, iptables, `conntrack` and `wg`. Address learning is off on the VXLAN
  * device: each peer has a route, a neighbour entry and a forwarding entry, as in flannel.
  */
+import { existsSync } from 'node:fs'
 import { readdir, writeFile } from 'node:fs/promises'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { isIn, parseIpv4, type Subnet } from '../../base/network/ipv4.ts'
@@ -20,7 +21,13 @@ import { runCommand } from '../commands.ts'
 import { readTextIfExists } from '../files/file-tree.ts'
 import { ensureChains } from '../network/iptables.ts'
 import { engineExemptions } from './engine-exemptions.ts'
-import { networkRules, networksTable, staleVirtualConnections } from './network-rules.ts'
+import {
+  ipv6Rules,
+  ipv6Table,
+  networkRules,
+  networksTable,
+  staleVirtualConnections,
+} from './network-rules.ts'
 import { NftTable } from './nft-table.ts'
 import { probe } from './probe.ts'
 import { routingRuleChanges } from './routing-rules.ts'
@@ -60,6 +67,7 @@ export class KernelOverlay implements OverlayDevice {
   readonly setUpEncryption = setUpWireguard
   readonly #overlayTable = new NftTable(overlayTable, nft)
   readonly #networksTable = new NftTable(networksTable, nft)
+  readonly #ipv6Table = new NftTable(ipv6Table, nft)
   /** The machines that the devices and routes are set up for, as text. Undefined when the kernel's state is unknown. */
   #machines: string | undefined
   #networks: NetworkTables | undefined
@@ -89,6 +97,7 @@ export class KernelOverlay implements OverlayDevice {
     if (haveMachinesChanged) await ensureChains(engineExemptions(own.subnet))
     // Apply the nftables rules before the device is created, so that its traffic is never unfiltered.
     await this.#networksTable.apply()
+    if (existsSync('/proc/sys/net/ipv6')) await this.#ipv6Table.apply(ipv6Rules)
     await this.#overlayTable.apply(overlayRules(tables, await findUplinks(own)))
     if (haveMachinesChanged) {
       await setUpDevice(tables)
@@ -121,6 +130,7 @@ export class KernelOverlay implements OverlayDevice {
       matchesKernel(tables).catch(() => false),
       this.#overlayTable.isIntact(),
       this.#networksTable.isIntact(),
+      this.#ipv6Table.isIntact(),
     ])
     if (results.includes(false)) this.#machines = undefined
     return !results.includes(false)
@@ -207,8 +217,7 @@ async function setUpDevice({ own, publicKey }: OverlayTables): Promise<void> {
       ? []
       : [
           `link add ${vxlanDevice} address ${macOf(own)} mtu ${overlayMtu} type vxlan id 1${source} dstport ${vxlanPort} nolearning`,
-          // The nftables rules filter only IPv4. So the device gets no IPv6 address, and accepts no IPv6 packet for
-          // this machine's services.
+          // The overlay has only IPv4.
           `link set ${vxlanDevice} addrgenmode none`,
         ]),
     `address replace ${own.overlayAddress}/32 dev ${vxlanDevice}`,

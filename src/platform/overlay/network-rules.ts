@@ -10,6 +10,16 @@ import { anyLink, vxlan } from './rules.ts'
 
 export const networksTable = 'ip jangada-networks'
 
+/**
+ * The overlay has only IPv4, and so have its rules. A container can still enable IPv6 for itself, and would then reach the
+ * link-local address of its bridge. The sysctl `disable_ipv6` would not last: the engine recreates its bridges.
+ */
+export const ipv6Table = 'ip6 jangada'
+export const ipv6Rules: Ruleset = {
+  frame: `chain guard { type filter hook prerouting priority raw;\n  iifname ${anyLink} drop\n}`,
+  chains: new Map(),
+}
+
 const setOf = (addresses: readonly string[]): string => `{ ${addresses.join(', ')} }`
 /** nftables has no empty anonymous sets. */
 const ruleFor = (addresses: readonly string[], rule: (set: string) => string): string =>

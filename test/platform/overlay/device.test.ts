@@ -218,6 +218,32 @@ await t.test('an internal container reaches only its networks', async (t) => {
     t.match(await receiver.receive(), /^open/)
 })
 
+await t.test('a container that enables IPv6 does not reach its machine with it', async (t) => {
+  const { namespace, containerNamespace } = first
+  // The machine's namespace also has a link that is not the overlay's. A marker on that link arrives last.
+  const other = connectClient(t, namespace, 'other')
+  const links = [
+    [containerNamespace, 'jgd-o1'],
+    [other, 'other'],
+  ] as const
+  const listen = `require('dgram').createSocket('udp6').unref().on('message', (text) => console.log(String(text)))
+    .bind(4060, () => console.log('listening')); process.stdin.resume()`
+  const server = startNodeJs(namespace, ['-e', listen])
+  await server.read()
+  for (const [sender, link] of links) {
+    await untilLinkRuns(namespace, link)
+    await untilLinkRuns(sender, 'eth0')
+    const mac = shell(namespace, `cat /sys/class/net/${link}/address`).trim()
+    shell(namespace, `ip address add fe80::1/64 dev ${link} nodad`)
+    shell(
+      sender,
+      `ip address add fe80::2/64 dev eth0 nodad; ip neighbour replace fe80::1 lladdr ${mac} dev eth0
+      bash -c 'printf ${link} >/dev/udp/fe80::1%eth0/4060'`,
+    )
+  }
+  t.equal(await server.read(), 'other')
+})
+
 await t.test("a virtual address leads to a backend, which sees the client's address", async (t) => {
   const leadTo = (...backends: readonly string[]) =>
     first.check(shopOn(1, { services: [{ address: virtualAddress, backends }] }))
@@ -410,6 +436,7 @@ for (const [title, before, port] of [
 for (const change of [
   'nft flush table ip jangada',
   'nft flush table ip jangada-networks',
+  'nft flush table ip6 jangada',
   'nft flush ruleset',
   'ip route flush table 7380',
   'ip rule delete lookup 7380',
