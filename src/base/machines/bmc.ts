@@ -57,6 +57,10 @@ export function parseBmcUrl(text: string): BmcAddress {
 
 export type BmcErrorCode = `JGD_BMC_${'SILENT' | 'USER' | 'PASSWORD' | 'CHANGED' | 'REFUSED'}`
 
+/** For readers without the scope `admin`: a message may have the BMC's address and user, or quote its answer. */
+export const withoutBmcDetails = ({ code }: JangadaError): JangadaError =>
+  new JangadaError(code, `its BMC fails with ${code}`)
+
 /** `what` follows "the BMC NAME". */
 export const bmcError = (code: BmcErrorCode, address: BmcAddress, what: string): JangadaError =>
   new JangadaError(code, `the BMC ${bmcName(address)} ${what}`)

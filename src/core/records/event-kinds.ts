@@ -47,7 +47,7 @@ const eventKinds = {
 
   'bmc.changed': () => 'a BMC was added, changed or removed',
   'bmc.command': () => 'an administrator has sent a command to a BMC',
-  'bmc.failed': ({ machine }) => `the BMC of ${machine} cannot be used`,
+  'bmc.failed': () => 'the BMC of a lost machine cannot be used',
 
   'boot.dhcp-mode': ({ machine }) =>
     `${machine} has changed its DHCP mode, or cannot look for other DHCP servers`,
@@ -244,6 +244,12 @@ export type EventKindIn<
 > = Kind extends `${Group}.${infer Rest}` ? Rest : never
 
 const isEventKind = (kind: string): kind is EventKind => Object.hasOwn(eventKinds, kind)
+
+/**
+ * These messages name the address or the user of a BMC, or the target of backups, whose routes need the scope `admin`. Lower
+ * scopes get the public message.
+ */
+export const isForAdministrators = (kind: string): boolean => /^(backup|bmc)\./.test(kind)
 
 /** The message of an unknown kind is hidden. Another release may have written it, and it may contain anything. */
 export function publicMessageOf(kind: string, message: string, subject: Subject): string {

@@ -147,7 +147,7 @@ const refusedByOperator = refuse(
   'to admit it anyway: jangada machine admit ID',
 )
 
-export const isApproved = (admission: AdmissionRecord): boolean =>
+export const isApproved = (admission: Pick<AdmissionRecord, 'state'>): boolean =>
   admission.state === 'approved' || admission.state === 'joined'
 
 /** Whether the machine is `ready` with a key other than `keyHash`. A `lost` or `left` machine is not live. */

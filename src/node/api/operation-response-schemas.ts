@@ -17,6 +17,7 @@ import {
   machineNameField,
   machineStatusSchema,
   pendingMachineSchema,
+  unregisteredMachineSchema,
   registryRowSchema,
   secretRowSchema,
   silentMachinesField,
@@ -321,7 +322,7 @@ export const leasesFreedSchema = namedSchema('LeasesFreed', 'The leases have end
 export const pendingMachinesResponseSchema = namedSchema(
   'PendingMachinesResponse',
   'The machines that wait for admission.',
-  { machines: list(pendingMachineSchema) },
+  { machines: list(pendingMachineSchema), unregistered: list(unregisteredMachineSchema) },
 )
 
 export const admittedResponseSchema = namedSchema(

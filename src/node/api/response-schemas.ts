@@ -406,6 +406,19 @@ export const pendingMachineSchema = namedSchema('PendingMachine', 'A machine tha
 })
 export type PendingMachine = Shape<typeof pendingMachineSchema>
 
+export const unregisteredMachineSchema = namedSchema(
+  'UnregisteredMachine',
+  'A machine that is admitted, but not in the list of machines.',
+  {
+    id: machineIdField,
+    name: machineNameField,
+    address: addressField,
+    keyHash: string("The hash of the machine's key."),
+    mayVote: boolean('Whether it may vote.'),
+  },
+)
+export type UnregisteredMachine = Shape<typeof unregisteredMachineSchema>
+
 export const unitsResponseSchema = namedSchema('UnitsResponse', 'The states of all units.', {
   ...listing,
   units: list(unitRowSchema),

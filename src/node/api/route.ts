@@ -97,6 +97,9 @@ export function permissionsOf(caller: Caller): Permissions {
   }
 }
 
+export const isAdministrator = (caller: Caller): boolean =>
+  caller.kind === 'root' || ('permissions' in caller && caller.permissions.scope === 'admin')
+
 /**
  * The permission that a route requires.
  * - `open`: no authentication, or the handler checks a credential in the request itself.

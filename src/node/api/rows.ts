@@ -12,7 +12,7 @@ import {
   type Capacity,
   noNeeds,
 } from '../../base/units/resources.ts'
-import { publicMessageOf } from '../../core/records/event-kinds.ts'
+import { isForAdministrators, publicMessageOf } from '../../core/records/event-kinds.ts'
 import { generationOf, placements as placementKind } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -542,7 +542,7 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
 /** The row for callers with only the scope `monitor`. `message` is cleared, because it can quote a command line. */
 export const monitorUnitRow = (row: UnitRow): UnitRow => ({ ...publicUnitRow(row), message: '' })
 
-export const eventRow = ({
+export const administratorEventRow = ({
   atMs,
   kind,
   severity,
@@ -561,6 +561,13 @@ export const eventRow = ({
   unit,
   author: author ? { kind: author.kind, name: author.name } : null,
 })
+
+/** An event as the scope `read` sees it. */
+export function eventRow(event: EventRecord): PublicEvent {
+  const row = administratorEventRow(event)
+  const { kind, message } = row
+  return isForAdministrators(kind) ? { ...row, message: publicMessageOf(kind, message, row) } : row
+}
 
 /**
  * The public form of an event. It says that a user or token has acted, but not which one. `machines` has the record of

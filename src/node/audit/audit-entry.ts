@@ -62,11 +62,30 @@ export const matchesQuery = (
   (query.callerId === undefined || query.callerId === id) &&
   (query.unit === undefined || query.unit === unit)
 
-/** The newest `limit` entries, in chronological order. */
-export const newestEntries = <T extends { readonly atMs: number }>(
-  entries: readonly T[],
+/** An entry that is dated later than this from now comes from a wrong clock. */
+const aheadMsMax = 5000
+
+/**
+ * The newest `limit` entries of several logs, in chronological order. Entries from the future would displace all others. So
+ * they get only half of the places that others need too, and their logs share that half evenly.
+ */
+export function newestEntries<T extends { readonly atMs: number }>(
+  logs: readonly (readonly T[])[],
   limit: number,
-): T[] => entries.toSorted((a, b) => a.atMs - b.atMs).slice(-limit)
+  nowMs: number,
+): T[] {
+  const byTime = (a: T, b: T): number => a.atMs - b.atMs
+  const isAhead = ({ atMs }: T): boolean => atMs > nowMs + aheadMsMax
+  const past = logs.flat().filter((entry) => !isAhead(entry))
+  const aheadMax = Math.max(Math.floor(limit / 2), limit - past.length)
+  const ahead = logs
+    .map((log) => log.filter(isAhead).toSorted(byTime))
+    .flatMap((log) => log.map((entry, at) => ({ entry, rank: log.length - at })))
+    .toSorted((a, b) => a.rank - b.rank)
+    .slice(0, aheadMax)
+    .map(({ entry }) => entry)
+  return [...past, ...ahead.toReversed()].toSorted(byTime).slice(-limit)
+}
 
 const isAuditEntry = schemaGuard(auditEntrySchema)
 

@@ -147,7 +147,7 @@ export class AuditLog {
     const found = await Promise.all(
       Object.values(this.#files).map((file) => readMatching(file, query)),
     )
-    return newestEntries(found.flat(), query.limit)
+    return newestEntries(found, query.limit, this.#options.clock.wallMs())
   }
 
   /**

@@ -51,7 +51,7 @@ export const forgetUnitsOn = (machine: string): Operation[] =>
  */
 export function revocationOf(
   writer: EventWriter,
-  { id, name }: MachineRecord,
+  { id, name }: Pick<MachineRecord, 'id' | 'name'>,
   remaining: RemainingUnits,
 ): Operation[] {
   const warning = ', but its containers may still be running. Next: switch it off'

@@ -41,6 +41,7 @@ import {
   unchanged,
   type RecordReader,
 } from '../cluster-state/record-access.ts'
+import { clusterWallMs } from '../cluster-state/wall-time.ts'
 import { decryptCloudConfig } from './cloud-configs.ts'
 import type { EnrolContext } from './context.ts'
 import type { ClusterCa } from './ca.ts'
@@ -331,16 +332,6 @@ function toApplicant(
   return { machineId, keyHash, publicKey: toBase64(publicKeySpki), ...facts }
 }
 
-/**
- * The time to send to a joining machine, which may use it to set its clock. If this node's own clock is known to be
- * wrong, the error is subtracted. Otherwise the wrong time would spread to most machines.
- */
-async function clusterWallMs({ clock, store, machineId }: EnrolContext): Promise<number> {
-  const machineRecord = await readLocalRecord(store, keyspace.machines, machineId)
-  const clockCondition = machineRecord?.value.conditions?.find(({ type }) => type === 'ClockInSync')
-  return Math.max(0, clock.wallMs() - (clockCondition?.clockAheadMs ?? 0))
-}
-
 async function toResponse(
   context: EnrolContext,
   ca: ClusterCa,
@@ -348,6 +339,7 @@ async function toResponse(
   { publicKeySpki, facts }: JoiningMachine,
 ): Promise<EnrolResponse> {
   const { clusterId, crypto, store } = context
+  // The machine may set its clock to this time. A wrong time of this node must not spread.
   const wallMs = await clusterWallMs(context)
   if (roleCeiling === undefined) return { state: 'pending', machineId, retryAfterMs, wallMs }
   const { address } = facts

@@ -1,5 +1,6 @@
 /** The two ways to switch a machine on: its BMC if it has one that works, and otherwise Wake-on-LAN. */
 import { isJangadaError, type JangadaError } from '../../base/errors.ts'
+import { withoutBmcDetails } from '../../base/machines/bmc.ts'
 import { type WakeReport, whyNotWakeable } from '../../core/power/stays-on.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { AskBmc } from './bmc-calls.ts'
@@ -54,5 +55,5 @@ export async function findWakeObstacle(
   const withBmc = new Set(bmcs.flatMap((each) => each.machine ?? []))
   if (isJangadaError(answer) || answer?.isOn === false) withBmc.delete(machine.id)
   const why = whyNotWakeable(machine, await readMachines(), report, withBmc)
-  return why && isJangadaError(answer) ? `${why}, and ${answer.message}` : why
+  return why && isJangadaError(answer) ? `${why}, and ${withoutBmcDetails(answer).message}` : why
 }

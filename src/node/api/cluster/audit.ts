@@ -7,6 +7,7 @@ import {
 } from '../../audit/audit-entry.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { clusterWallMs } from '../../cluster-state/wall-time.ts'
 import { type AuditResponse, auditResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
@@ -57,7 +58,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
       const responses = await askMachines(context, readyMachines, (machine) =>
         context.readAudit(machine, query),
       )
-      const entries = responses.flatMap(({ machine, response = [] }) =>
+      const logs = responses.map(({ machine, response = [] }) =>
         response
           .filter((entry) => matchesQuery(entry, query))
           .map((entry) => ({ ...entry, node: machine.name })),
@@ -66,7 +67,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
         responses.filter(({ response }) => response).map(({ machine }) => machine.id),
       )
       return {
-        entries: newestEntries(entries, limit),
+        entries: newestEntries(logs, limit, await clusterWallMs(context)),
         silentMachines: currentMachines
           .filter(({ id }) => !answeredIds.has(id))
           .map(({ name }) => name),

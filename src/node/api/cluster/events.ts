@@ -24,13 +24,14 @@ import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
 import { serverSentEvents, type Shape } from '../responses.ts'
 import { readVisibleEvents, type Permissions } from '../../workloads/permissions.ts'
 import {
+  isAdministrator,
   permissionsOf,
   redactingPermissionsOf,
   type ApiRequest,
   type Route,
   route,
 } from '../route.ts'
-import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
+import { administratorEventRow, eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
@@ -102,7 +103,13 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       querystring: listQuery,
       responses: { 200: eventsResponseSchema },
     },
-    handler: (request) => listEvents(context, redactingPermissionsOf(request), request.query),
+    handler: (request) => {
+      const reader = {
+        ...redactingPermissionsOf(request),
+        isAdministrator: isAdministrator(request.caller),
+      }
+      return listEvents(context, reader, request.query)
+    },
   }),
   route({
     method: 'GET',
@@ -124,7 +131,8 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       },
     },
     handler: async (request, reply) => {
-      const permissions = permissionsOf(request.caller)
+      const { caller } = request
+      const permissions = { ...permissionsOf(caller), isAdministrator: isAdministrator(caller) }
       const matches = await matcherOf(context, permissions, request.query)
       const after = startRevisionOf(request) ?? (await context.store.view()).revision
       const chunks = streamEvents(
@@ -137,13 +145,15 @@ export const eventRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
+type Reader = Permissions & { readonly isAdministrator?: boolean }
+
 /**
  * The latest events that match, reduced to what the client is allowed to see. Rejects with JGD_NOT_FOUND for an unknown
  * machine.
  */
 export async function listEvents(
   context: ApiContext,
-  permissions: Permissions,
+  permissions: Reader,
   query: Type.Static<typeof listQuery>,
 ): Promise<EventsResponse> {
   const stale = stalenessOf(await readMemberView(context))
@@ -200,11 +210,11 @@ async function findMachineId(
 
 async function rowsOf(
   context: ApiContext,
-  permissions: Permissions,
+  permissions: Reader,
   events: readonly EventRecord[],
 ): Promise<readonly PublicEvent[]> {
   const store = timeSlicedReader(context)
-  const rows = events.map(eventRow)
+  const rows = events.map(permissions.isAdministrator ? administratorEventRow : eventRow)
   const readable = permissions.hasOnlyMonitorScope ? await publicRowsOf(store, rows) : rows
   return readVisibleEvents(store, permissions, readable)
 }
@@ -233,7 +243,7 @@ function startRevisionOf({
 }
 
 interface Selection {
-  readonly permissions: Permissions
+  readonly permissions: Reader
   readonly matches: EventMatcher | undefined
   readonly after: Revision
 }

@@ -33,10 +33,11 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import type { MemberRow } from '../response-schemas.ts'
+import type { MemberRow, UnregisteredMachine } from '../response-schemas.ts'
 import { type LeaveResponse, leaveResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { findMachine } from './find-machine.ts'
+import { findMachine, isNamedBy } from './find-machine.ts'
+import { listUnregistered } from './unregistered.ts'
 import { readPreferences, requireReplacement } from '../members/members.ts'
 import { memberRows, unitsToMove } from '../rows.ts'
 import { type Route, route } from '../route.ts'
@@ -85,6 +86,17 @@ async function decideLeave(
 ): Promise<Decision<LeaveResponse>> {
   const records = await readClusterWithFiles(context, 'linearizable')
   const rows = memberRows(records, await context.store.view())
+  const unregistered = await findUnregistered(context, records, machineText)
+  if (unregistered !== undefined) {
+    const { id, name } = unregistered
+    const isMember = rows.some(({ machineId }) => machineId === id)
+    return {
+      value: { id, name, status: 'left', units: 0, isMember, isDone: true },
+      // The machine may register meanwhile.
+      compare: [unchanged(machines.key(id), undefined)],
+      then: revocationOf(context, unregistered, 'none'),
+    }
+  }
   const machine = findLeavingMachine(records, machineText)
   if (machine.status === 'left') return decideRevocation(context, records, machine, rows, request)
   const { force = false } = request
@@ -124,6 +136,19 @@ async function decideLeave(
       putEvent(context, event),
     ],
   }
+}
+
+/** A key that has no machine record. It can claim the name of a machine, so only its full id goes before the machines. */
+async function findUnregistered(
+  { store }: ApiContext,
+  records: ClusterRecords,
+  text: string,
+): Promise<UnregisteredMachine | undefined> {
+  if (records.machines.has(text)) return undefined
+  const all = (await listUnregistered(store, records)).filter(({ id }) => !records.machines.has(id))
+  const namesMachine = records.machines.values().some((each) => isNamedBy(each, text))
+  const [found, other] = all.filter((each) => !namesMachine && isNamedBy(each, text))
+  return all.find(({ id }) => id === text) ?? (other === undefined ? found : undefined)
 }
 
 /** Also finds a machine that has the status `left`: by its id, or by its name if no other machine has that name. */

@@ -17,6 +17,7 @@ import {
 import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
+import { listUnregistered } from './unregistered.ts'
 import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
@@ -92,7 +93,8 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       for (const admission of await pendingMachines(context.store)) {
         rows.push(pendingRow(admission, await defaultGrant(context.store, admission)))
       }
-      return { machines: rows }
+      const unregistered = await listUnregistered(context.store, await readCluster(context.store))
+      return { machines: rows, unregistered }
     },
   }),
   route({

@@ -25,7 +25,7 @@ import { bmcOf, readBmcs } from '../../power/bmcs.ts'
 import { findWakeObstacle } from '../../power/switch-on.ts'
 import { type PowerOffResponse, powerOffResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { type Caller, type Route, route } from '../route.ts'
+import { type Caller, isAdministrator, type Route, route } from '../route.ts'
 import { powerRow } from '../rows.ts'
 import { requireSafeCut } from './bmcs.ts'
 import { findMachine } from './find-machine.ts'
@@ -138,9 +138,6 @@ async function preparePowerOff(
   const command = `jangada machine power off ${shellSafeMachineName(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)
 }
-
-const isAdministrator = (caller: Caller): boolean =>
-  caller.kind === 'root' || ('permissions' in caller && caller.permissions.scope === 'admin')
 
 /**
  * Cancels a power-off, so that the machine takes units again. Throws JGD_CONFLICT if the shutdown has begun, and

@@ -1,6 +1,7 @@
 /** Switches machines on. */
 import { JangadaError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'
+import { withoutBmcDetails } from '../../../base/machines/bmc.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -12,7 +13,7 @@ import { readWakeTarget, readySenders, type WakeTarget } from '../../power/send-
 import { switchOn } from '../../power/switch-on.ts'
 import { type PowerOnResponse, powerOnResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { type Caller, type Route, route } from '../route.ts'
+import { type Caller, isAdministrator, type Route, route } from '../route.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
 import { cancelPowerOff } from './power-off.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
@@ -61,8 +62,11 @@ async function powerOn(
   const record = all.find(({ id }) => id === target.machine)
   const senders = readySenders(all).nearestTo(addresses)
   const sent = await switchOn(context, { macs, addresses, bmc, record }, senders)
+  const bmcError = isAdministrator(caller)
+    ? sent.bmcError
+    : sent.bmcError && withoutBmcDetails(sent.bmcError)
   if ((sent.bmc ?? sent.sender) === undefined) {
-    if (sent.bmcError !== undefined) throw sent.bmcError
+    if (bmcError !== undefined) throw bmcError
     const message = `no ready node is on the link of ${target.name} (${addresses.join(', ')})`
     throw new JangadaError('JGD_CONFLICT', message, {
       hint: 'switch the machine on by hand; Wake-on-LAN needs a node on the same link, because routers do not forward it',
@@ -78,7 +82,7 @@ async function powerOn(
   return {
     ...{ ...response, sender: sent.sender?.name ?? null, links: sent.links ?? [] },
     ...(sent.bmc && { byBmc: sent.bmc }),
-    ...(sent.bmcError && { bmcProblem: sent.bmcError.message }),
+    ...(bmcError && { bmcProblem: bmcError.message }),
   }
 }
 

@@ -21,6 +21,7 @@ import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../
 import { findMachineToWakeForJob } from './job-copies.ts'
 import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
+import { withoutBmcDetails } from '../../../base/machines/bmc.ts'
 import type { AskBmc } from '../../power/bmc-calls.ts'
 import { type Bmc, bmcOf } from '../../power/bmcs.ts'
 import { readWakeTarget, type SendWakeOnLanFrom } from '../../power/send-wake.ts'
@@ -261,7 +262,7 @@ const isLoginRefusal = (error: JangadaError | undefined): boolean =>
 
 /** Only the code, because the events are public. */
 const bmcNote = (error: JangadaError | undefined): string =>
-  error === undefined ? '' : ` (its BMC fails with ${error.code})`
+  error === undefined ? '' : ` (${withoutBmcDetails(error).message})`
 
 const countWaking = (all: readonly MachineRecord[]): number =>
   all.filter(({ power }) => power?.state === 'waking').length

@@ -2597,6 +2597,7 @@ export interface PendingMachine {
 /** The machines that wait for admission. */
 export interface PendingMachinesResponse {
   machines: readonly PendingMachine[]
+  unregistered: readonly UnregisteredMachine[]
 }
 
 /** The `[X-Fleet]` section of a unit. */
@@ -4427,6 +4428,20 @@ export interface UnitsResponse {
   /** False when the response is current; otherwise its age. */
   stale: Staleness
   units: readonly UnitRow[]
+}
+
+/** A machine that is admitted, but not in the list of machines. */
+export interface UnregisteredMachine {
+  /** The id of the machine: 32 hex digits. */
+  id: string
+  /** The name of the machine. */
+  name: string
+  /** The IPv4 address of the machine. */
+  address: string
+  /** The hash of the machine's key. */
+  keyHash: string
+  /** Whether it may vote. */
+  mayVote: boolean
 }
 
 /** A machine in an upgrade. */

@@ -74,8 +74,7 @@ async function drainAndRemove(
   if (deadlineMs !== undefined && force) {
     throw usageError('--force does not drain, so it excludes --deadline')
   }
-  if (!force) {
-    await requireNotLost(node, machine)
+  if (!force && (await needsDrain(node, machine))) {
     if (!(await waitForDrain(args, await requestDrain(args, machine, { leaves: true })))) {
       setExitCode(1)
       return
@@ -123,11 +122,19 @@ function unreportedStopsLines({ id, name, units }: LeaveResponse): string[] {
   ]
 }
 
-/** Refuses a lost machine. A drain could never confirm that the machine is empty. */
-async function requireNotLost(node: NodeClient, machine: string): Promise<void> {
+/**
+ * False for a key whose machine has not registered. Refuses a lost machine, because a drain could never confirm that it is
+ * empty.
+ */
+async function needsDrain(node: NodeClient, machine: string): Promise<boolean> {
   const { machines } = await node.listMachines()
   const found = machines.find(({ id, name }) => id === machine || name === machine)
-  if (found?.status !== 'lost') return
+  if (found === undefined) {
+    if (machines.some(({ id }) => id.startsWith(machine))) return true
+    const { unregistered } = await node.listPendingMachines()
+    return !unregistered.some(({ id, name }) => id.startsWith(machine) || name === machine)
+  }
+  if (found.status !== 'lost') return true
   throw new JangadaError('JGD_CONFLICT', `${found.name} is lost, and its units may still run`, {
     hint: `make sure that it is off, then: jangada machine rm ${shellSafeMachineName(found)} --force`,
   })

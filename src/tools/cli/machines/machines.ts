@@ -3,6 +3,7 @@ import type {
   MachineConditionRow,
   MachineDetails,
   PendingMachine,
+  UnregisteredMachine,
 } from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 import { defineCommand } from '../command.ts'
@@ -10,6 +11,7 @@ import { agoText, idText, metadataText, sizeText } from '../format.ts'
 import { machineEncryptionText } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
+import type { CommandEnvironment } from '../output-filter.ts'
 import { type Column, formatColumns, printJson, printTable, printList } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
@@ -81,6 +83,22 @@ function admissionAdvice(pending: readonly PendingMachine[]): string[] {
   ]
 }
 
+function printUnregistered(
+  environment: CommandEnvironment,
+  all: readonly UnregisteredMachine[],
+): void {
+  if (all.length === 0) return
+  environment.stderr(['admitted, but not in "jangada machines":'])
+  const rows = all.map(({ id, address, name, mayVote }) => [
+    id,
+    address || '-',
+    name,
+    mayVote ? 'voter' : 'worker',
+  ])
+  environment.printLines(formatColumns(rows))
+  environment.stderr(['next: start its node, or revoke its key: jangada machine rm MACHINE'])
+}
+
 function statusText({ status, drain, power, conditions }: MachineDetails): string {
   const powerText = status === 'off' ? 'waking' : 'switching off'
   return [
@@ -118,7 +136,10 @@ export const machines = defineCommand({
     yargs
       .options({
         ...tableOptions,
-        pending: { type: 'boolean', describe: 'List the machines that wait for admission' },
+        pending: {
+          type: 'boolean',
+          describe: 'List the machines that wait for admission, or have not registered since',
+        },
       })
       .example([
         ['$0 machines --full', 'All columns'],
@@ -144,6 +165,7 @@ export const machines = defineCommand({
           'no machine waits for admission\nnext: jangada boots shows machines that boot',
         )
         environment.stderr(admissionAdvice(response.machines))
+        printUnregistered(environment, response.unregistered)
       }
       return
     }
