@@ -25,3 +25,17 @@ void t.test(
     t.same(new Set([...both, ...snapshot].map(folderOf)).intersection(deleted), new Set())
   },
 )
+
+void t.test(
+  "a backup has neither the CA's key nor the passwords of BMCs and targets",
+  async (t) => {
+    const saved: readonly unknown[] = [...both, ...backup]
+    for (const kind of [
+      keyspace.sealedKeys,
+      keyspace.bmcs,
+      keyspace.backupTargets,
+      keyspace.backupTasks,
+    ])
+      t.notOk(saved.includes(kind), kind.prefix)
+  },
+)

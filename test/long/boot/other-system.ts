@@ -95,5 +95,5 @@ await t.test('a machine boots a live system, as its profile says', async (t) => 
     say(`${text} (${((endedMs ?? beganMs) - beganMs) / 1000} s)`)
   }
   const pending = await retryJangada(rack, 'n1', 'machines', '--pending', '--json')
-  t.same(JSON.parse(pending), { machines: [] })
+  t.same(JSON.parse(pending), { machines: [], unregistered: [] })
 })

@@ -1,4 +1,5 @@
 /** On a real test cluster of four hosts, the CA is rotated while units run and a worker is off. */
+import { X509Certificate } from 'node:crypto'
 import t from 'tap'
 import type { CaResponse } from '../../../src/node/api/response-schemas.ts'
 import { clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
@@ -87,4 +88,19 @@ await t.test('a worker that was off gets a new certificate and its secret', asyn
   )
   await rack.sh('n1', [jangadaPath, 'start', unit])
   for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
+})
+
+await t.test('a worker gets no token until it is allowed to vote', async (t) => {
+  const { address } = rack.host(worker)
+  const token = (await jangada(rack, 'n1', 'token', 'add', '--scope', 'admin')).trim()
+  const list = [jangadaPath, 'machines', '--endpoint', address, '--token-file', '-']
+  t.match(await rack.sh('n1', list, { input: token }), worker, 'a voter answers in its place')
+  const certificate = async () =>
+    new X509Certificate(await rack.sh(worker, ['cat', `${clusterStateDir}/machine-cert.pem`]))
+  t.match((await certificate()).subjectAltName, new RegExp(`^DNS:\\S+ IP Address:${address}$`))
+  await jangada(rack, 'n1', 'machine', 'admit', worker, '--voter')
+  const wait = { what: `${worker} has the certificate of a voter`, timeoutMs: 60_000, pollMs: 200 }
+  await until(rack.clock, wait, async () =>
+    (await certificate()).subject.includes('OU=voter') ? true : undefined,
+  )
 })

@@ -130,7 +130,9 @@ t.test('idle machines go off if their BMC works, and a slow BMC holds up no othe
   await set(cluster, { 'power-off-idle-seconds': '2' })
   for (const machine of [slow, quick]) await untilStatus(cluster, machine, 'off')
   await cluster.runFor(8000)
-  t.match(await eventMessages(cluster, 'machine.stays-on'), [/^m6 .*no Wake-on-LAN.*not answer/])
+  t.match(await eventMessages(cluster, 'machine.stays-on'), [
+    /^m6 .*no Wake-on-LAN.*JGD_BMC_SILENT/,
+  ])
   await set(cluster, { 'power-off-idle-seconds': 'off' })
 
   slow.bmc.delayMs = 8000

@@ -27,7 +27,7 @@ t.test('a key without a machine is listed, and can be revoked', async (t) => {
       value: utf8(JSON.stringify({ v, state, keyHash, roleCeiling })),
     },
   )
-  const listed = async () => (await jangada('machines --pending')).out.match(/\b\w{32}\b/g) ?? []
+  const listed = async () => (await jangada('machines --pending')).out.match(/^\w{32}/gm) ?? []
   t.same(await listed(), hidden)
   t.match(await jangada('machine rm spare'), { code: 0 })
   t.match(await jangada(`machine rm ${approved} --force`), { code: 0 })

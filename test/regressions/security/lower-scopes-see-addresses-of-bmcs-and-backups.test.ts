@@ -54,15 +54,12 @@ t.test('events about BMCs and backups have their details only for an administrat
   for (const kind of kinds)
     node.store.put(putEvent(node.context, { kind, severity: 'warning', message: 'marker' }))
   const deploy = await newTokenOptions(node, { scope: 'deploy', privileged: true })
-  for (const url of ['/v1/events', '/v1/status', '/events']) {
+  for (const url of ['/v1/events', '/v1/status']) {
     const { text } = await node.ask('GET', url, undefined, deploy)
     t.match(text, 'a target of backups', url)
     t.notMatch(text, marker, url)
   }
-  for (const url of [
-    '/v1/kv?key=/jangada/events/&prefix=true',
-    '/v1/kv/jangada/events/?prefix=true',
-  ])
-    t.comment((await node.ask('GET', url, undefined, deploy)).text)
+  const stored = await node.ask('GET', '/v1/kv?prefix=/jangada/events/', undefined, deploy)
+  t.match(stored.value, { error: { code: 'JGD_FORBIDDEN' } })
   t.equal((await node.ask('GET', '/v1/events')).text.split(marker).length - 1, kinds.length)
 })

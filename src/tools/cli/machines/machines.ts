@@ -157,6 +157,7 @@ export const machines = defineCommand({
       const response = await node.listPendingMachines()
       if (json) printJson(environment, response)
       else {
+        printUnregistered(environment, response.unregistered)
         const table = pendingColumns(environment.wallMs())
         printTable(
           args,
@@ -165,7 +166,6 @@ export const machines = defineCommand({
           'no machine waits for admission\nnext: jangada boots shows machines that boot',
         )
         environment.stderr(admissionAdvice(response.machines))
-        printUnregistered(environment, response.unregistered)
       }
       return
     }
