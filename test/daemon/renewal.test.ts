@@ -50,6 +50,14 @@ async function makeCa(crypto: Crypto, store: LocalAccess) {
   return ca
 }
 
+const newState = (roleCeiling: RoleCeiling) => ({
+  roleCeiling,
+  address: '10.0.0.1',
+  floating: [] as string[],
+  hasQuorum: true,
+  listeners: new Set<() => void>(),
+})
+
 /** A machine whose certificate was created at the current time of its clock. */
 async function machine(roleCeiling: RoleCeiling = 'voter') {
   const random = new SeededRandom(1)
@@ -64,22 +72,19 @@ async function machine(roleCeiling: RoleCeiling = 'voter') {
   } as const
   const { access } = localStore()
   const ca = await makeCa(crypto, access)
-  const admission = { roleCeiling }
+  const state = newState(roleCeiling)
   const issue = (addresses: readonly string[]): Promise<string> =>
     issueCertificate(crypto, ca.current, clock.wallMs(), {
       ...ids,
-      roleCeiling: admission.roleCeiling,
+      roleCeiling: state.roleCeiling,
       publicKeySpki: key.publicKeySpki,
       addresses,
     })
-  const listeners = new Set<() => void>()
-  const state = { address: '10.0.0.1', floating: [] as string[], hasQuorum: true, listeners }
   const renewed: string[] = []
   const changes: IdentityFiles[] = []
   const stop = new AbortController()
   const files = {
     ...ids,
-    roleCeiling: 'voter',
     privateKeyPem: key.privateKeyPem,
     certificatePem: await issue([state.address]),
     caCertificatePem: ca.current.certificatePem,
@@ -89,7 +94,7 @@ async function machine(roleCeiling: RoleCeiling = 'voter') {
       files: { ...files, ...stored },
       ...{ key, crypto, clock },
       addresses: () => [state.address, ...state.floating],
-      roleCeiling: () => admission.roleCeiling,
+      roleCeiling: () => state.roleCeiling,
       addressSources: [state],
       disk: new SimulatedDisk(random).mount(),
       log: silent,
@@ -111,20 +116,7 @@ async function machine(roleCeiling: RoleCeiling = 'voter') {
   t.teardown(() => stop.abort())
   const facts = () => crypto.readCertificate(renewed.at(-1) ?? '', files.caCertificatePem)
   const issueNow = (): Promise<string> => issue([state.address])
-  return {
-    admission,
-    time,
-    clock,
-    state,
-    renewed,
-    startRenewal,
-    facts,
-    changes,
-    crypto,
-    ca,
-    issueNow,
-    files,
-  }
+  return { time, clock, state, renewed, startRenewal, facts, changes, crypto, ca, issueNow, files }
 }
 
 t.test(
@@ -239,12 +231,12 @@ t.test('after a recovery loses a CA rotation, a machine still accepts the next C
 })
 
 t.test('a worker that is allowed to vote gets a certificate that says so', async (t) => {
-  const { admission, state, time, renewed, startRenewal, facts } = await machine('worker')
+  const { state, time, renewed, startRenewal, facts } = await machine('worker')
   state.floating = ['10.0.0.50']
   startRenewal()
   await time.runFor(minuteMs)
   t.same(renewed, [])
-  admission.roleCeiling = 'voter'
+  state.roleCeiling = 'voter'
   await time.runFor(minuteMs)
   t.equal(renewed.length, 1)
   t.match(await facts(), { roleCeiling: 'voter', addresses: { 2: '10.0.0.50' } })
