@@ -10,10 +10,11 @@ import type { Budget } from './syntax/budget.ts'
 import { expandRunWords } from './docker/empty-variables.ts'
 import { parseEnvironmentFile } from './syntax/environment.ts'
 import { expandHooks } from './hooks.ts'
+import { findProxyLabelProblem } from './proxy-labels.ts'
 import { redactValues } from './redaction.ts'
-import type { FileRead } from './docker/draft.ts'
+import type { FileRead, RunContext } from './docker/draft.ts'
 import { imageProblems, parseDockerRun } from './docker/run.ts'
-import type { RunLine } from './docker/run.ts'
+import type { RunLine, RunResult } from './docker/run.ts'
 import { problemsMax } from './syntax/options.ts'
 import { replaceFlagWithKey } from './sections/quadlet.ts'
 import { stopRule } from './sections/service.ts'
@@ -24,7 +25,14 @@ import type { Resolver } from './syntax/words.ts'
 /** The fields of a unit that determine its container. */
 export type PlannedUnit = Pick<
   ContainerUnitSpec,
-  'container' | 'environment' | 'environmentFiles' | 'steps' | 'kind' | 'timeoutStopMs' | 'killMode'
+  | 'container'
+  | 'environment'
+  | 'environmentFiles'
+  | 'steps'
+  | 'kind'
+  | 'timeoutStopMs'
+  | 'killMode'
+  | 'overlay'
 > & {
   readonly instance?: string
   /**
@@ -71,8 +79,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
   // Flags may name files through variables, so all environment files must be read before the flags are parsed.
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
   const resolver: Resolver = { ...machine, variable: (name) => variables.get(name) ?? '' }
-  const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {
-    isPodman: unit.container.flagOrigins !== undefined,
+  const result = parseRunLine(unit, resolver, {
     variable: variableLookup(variables, machine.budget),
     read,
   })
@@ -104,6 +111,19 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
     pulls: pullsBeforeStart(unit, resolver),
     sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
   }
+}
+
+/** Expands and reads the unit's `docker run` line, at submission and again on the machine. */
+function parseRunLine(
+  { container, overlay }: Pick<PlannedUnit, 'container' | 'overlay'>,
+  resolver: Resolver,
+  context: Pick<RunContext, 'variable' | 'read'>,
+): RunResult {
+  const isPodman = container.flagOrigins !== undefined
+  const result = parseDockerRun(expandRunWords(container.words, resolver), { ...context, isPodman })
+  if (!result.ok || overlay?.hosts === undefined) return result
+  const problem = findProxyLabelProblem(result.run.labels)
+  return problem === undefined ? result : { ok: false, reasons: [problem] }
 }
 
 /** The durations of the `sleep` commands that run before the container starts, in milliseconds. */
@@ -293,8 +313,7 @@ function checkFor(unit: Omit<PlannedUnit, 'steps'>, specifier: Specifiers): Subm
       return isUnknown ? undefined : (fromUnit.get(name) ?? '')
     },
   }
-  const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {
-    isPodman: unit.container.flagOrigins !== undefined,
+  const result = parseRunLine(unit, resolver, {
     variable: variableLookup(fromUnit, budget),
     read: () => ({ kind: 'later' }),
   })

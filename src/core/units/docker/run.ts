@@ -59,6 +59,8 @@ export interface RunLine {
   /** The uses of secrets, except those whose name is not known yet (see `hasUnknownSecret`). */
   readonly secrets: readonly SecretUse[]
   readonly blobMounts: readonly BlobMount[]
+  /** As `KEY=VALUE`, with `unknownValue` for a part that depends on the machine. */
+  readonly labels: readonly string[]
   /** The name of a secret depends on the machine, or on the instance of a template. */
   readonly hasUnknownSecret: boolean
 }
@@ -102,6 +104,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     links: linkedContainers(draft.hostConfig),
     secrets: draft.secrets,
     blobMounts: draft.blobMounts,
+    labels: [...draft.labelsFromFiles, ...draft.labels],
     hasUnknownSecret: reader.hasUnknownSecret,
     warnings: [...reader.warnings, ...warningsOf(draft), ...shellInCommand(rest?.slice(1) ?? [])],
   }
@@ -307,6 +310,7 @@ class FlagReader {
     // Keep the name even if it has a placeholder. It is compared with the names in the unit's kill, rm and stop
     // lines, which contain the same placeholder.
     if (isUnknown && flag.name === 'name') this.draft.name = value
+    if (isUnknown && flag.name === 'label') this.draft.labels.push(value)
     if (isUnknown) this.#addBinds(unknownBindsOf(flag.name, value))
     if (isUnknown) return true
     for (const refusal of this.#apply(flag.name, flag.handling.apply, value))
