@@ -12,6 +12,7 @@ import { requestSocket, requestTimeoutMs } from '../../rack/host/socket.ts'
 import { orUndefined } from '../../rack/until.ts'
 import { readHostFile, waitFor } from '../scenarios/rack-fixture.ts'
 import type { Case } from './fleet-cases.ts'
+import { replaceDefaultHostname } from '../support/default-hostname.ts'
 
 export const host = 'n1'
 const registryPort = '5999'
@@ -221,7 +222,9 @@ function factsOf({ Id, Config, HostConfig, Mounts }: Container): readonly string
   return [
     'runs',
     `network ${HostConfig.NetworkMode.replace('default', 'bridge').replace(/:.*/, '')}`,
-    ...(Id.startsWith(Config.Hostname) ? [] : [`hostname ${Config.Hostname}`]),
+    ...(Id.startsWith(replaceDefaultHostname(Config.Hostname, Config.Labels, Id))
+      ? []
+      : [`hostname ${Config.Hostname}`]),
     ...settings
       .filter(([, value]) => (Array.isArray(value) ? value.length > 0 : Boolean(value)))
       .map(([key, value]) => `${key} ${JSON.stringify(value)}`),

@@ -4,6 +4,7 @@ import type { Rack } from '../../rack/rack.ts'
 import { orUndefined, until } from '../../rack/until.ts'
 import { image } from './forms.ts'
 import { condaPrefix } from '../support/conda.ts'
+import { replaceDefaultHostname } from '../support/default-hostname.ts'
 
 const version = '5.8.2'
 
@@ -150,9 +151,13 @@ export class Host {
   async #report(container: Inspection): Promise<Report> {
     const read = 'for _ in $(seq 600); do [ -e $0 ] && break; sleep 0.1; done; cat $0'
     const seen = await this.shell(read, `/proc/${container.State.Pid}/root/dev/shm/report`)
-    return [...seen.split('\n'), ...settingsOf(container)].map((line) =>
-      line.replaceAll(container.Id.slice(0, 12), 'ID').replaceAll('10.8.', '10.9.'),
-    )
+    return [...seen.split('\n'), ...settingsOf(container)]
+      .map((line) =>
+        /^(?:host|variable HOSTNAME=)/.test(line)
+          ? replaceDefaultHostname(line, container.Config.Labels, 'ID')
+          : line,
+      )
+      .map((line) => line.replaceAll(container.Id.slice(0, 12), 'ID').replaceAll('10.8.', '10.9.'))
   }
 }
 

@@ -5,7 +5,8 @@
  * **Containers share a bridge only if they have the same networks.** So all traffic that the boundaries of networks
  * could forbid is routed, and passes the firewall. A container that forges packets can pose only as a neighbour with
  * the same rights. A container that sets its host name is alone on its bridge, because Docker answers queries for that
- * name on the whole bridge.
+ * name on the whole bridge. A default host name (`core/units/default-hostname.ts`) does not count: the unit has that
+ * name on all its networks anyway.
  */
 import { fnv1a } from '../../base/encoding/fnv.ts'
 import { formatIpv4, ipv4, parseIpv4 } from '../../base/network/ipv4.ts'

@@ -27,7 +27,7 @@ export interface Claims {
 }
 
 export interface PlacedOverlayUnit extends Claims {
-  /** The host name that the file gives the container. Called only for a new container, because it parses the file. */
+  /** The container's host name, unless that is its id. Called only for a new container, because it parses the file. */
   readonly hostname: () => string | undefined
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
   readonly subnet: string | undefined

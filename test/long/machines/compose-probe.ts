@@ -7,6 +7,7 @@
  */
 import type { Rack } from '../../../rack/rack.ts'
 import type { Reference } from '../../corpus/compose-reference.ts'
+import { replaceDefaultHostname } from '../../support/default-hostname.ts'
 
 export const host = 'n1'
 export const probeImage = 'probe'
@@ -135,7 +136,9 @@ export async function probeProject(
       ...engineFacts(container, networks, volumes, reference),
     ]
     const values = facts.map(([name, value]): Fact => {
-      const text = anonymize(value)
+      const { Config, Id } = container
+      const isHostname = name === 'hostname' || name === 'variable HOSTNAME'
+      const text = anonymize(isHostname ? replaceDefaultHostname(value, Config.Labels, Id) : value)
       return [name, name.startsWith('name ') ? text.trim().split(' ').toSorted().join(' ') : text]
     })
     return [keyOf(container), new Map(values.filter(([, value]) => value !== ''))] as const

@@ -1,6 +1,10 @@
 /** Starts a unit within `TimeoutStartSec=`: pulls missing images, creates the container and starts it. */
 import { readableImageName } from '../../../base/units/blobs.ts'
-import type { ContainerSpec } from '../../../base/units/container-spec.ts'
+import {
+  type ContainerSpec,
+  keptVolumePrefix,
+  type Mount,
+} from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { hookFailureMessage, hookName } from '../../../base/units/lifecycle.ts'
 import type { UnitName } from '../../../base/ids.ts'
@@ -23,6 +27,7 @@ import type {
   Work,
 } from '../../../core/reconcile/types.ts'
 import { sleepsBeforeStart } from '../../../core/units/container.ts'
+import { defaultHostnameOf, mountsData } from '../../../core/units/default-hostname.ts'
 import { preStartContainerOf } from '../../../core/units/hooks.ts'
 import { redactValues } from '../../../core/units/redaction.ts'
 import { defaultTimeoutMs } from '../../../core/units/sections/service.ts'
@@ -421,6 +426,27 @@ export class Starts {
     return { ...spec, Labels: { ...spec.Labels, [engineInstanceLabel]: instance } }
   }
 
+  /** Adds the volumes of `KeepAnonymousVolumes=`, and a host name if the container keeps data. */
+  async #addLastingState(
+    ready: CompleteContainer,
+    { action: { unit }, spec }: Attempt,
+  ): Promise<ContainerSpec> {
+    const { keptVolumes, machineId } = this.#options
+    const container = spec.keepsAnonymousVolumes
+      ? await keptVolumes.addToContainer(ready.container, unit)
+      : ready.container
+    // The agent's own mounts, such as secrets, are no data.
+    const isKept = ({ Source = '' }: Mount): boolean => Source.startsWith(keptVolumePrefix)
+    const keepsData =
+      mountsData(ready.requested.HostConfig) || container.HostConfig?.Mounts?.some(isKept) === true
+    const Hostname = defaultHostnameOf(ready.requested, {
+      unit,
+      isGlobal: spec.placement.global,
+      machineId,
+    })
+    return keepsData && Hostname !== undefined ? { ...container, Hostname } : container
+  }
+
   async #create(name: string, spec: ContainerSpec): Promise<string> {
     const { containers } = this.#options
     try {
@@ -547,15 +573,13 @@ export class Starts {
     client?: Attachment,
   ): Promise<boolean> {
     const { containers, fence, refresh, privilegedObjects } = this.#options
-    const { action, signal } = attempt
+    const { signal } = attempt
     attempt.timeout.pause()
     const starting = this.#startLimit.run(async () => {
       signal.throwIfAborted()
       attempt.timeout.resume()
       attempt.report('starting', '')
-      const container = attempt.spec.keepsAnonymousVolumes
-        ? await this.#options.keptVolumes.addToContainer(ready.container, action.unit)
-        : ready.container
+      const container = await this.#addLastingState(ready, attempt)
       const image = await this.#pins.find(attempt.spec, container.Image)
       if (image === undefined) return false
       const spec = await this.#withEngineLabel(withImage(container, image))

@@ -8,6 +8,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { DescriptionRecord } from '../../../core/records/schemas/overlay.ts'
 import { containerFor } from '../../../core/units/container.ts'
+import { defaultHostnameOf } from '../../../core/units/default-hostname.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { isAlias } from '../../../core/units/sections/overlay.ts'
@@ -35,10 +36,19 @@ function readContainer({ name, file }: Pick<UnitRecord, 'name' | 'file'>, machin
   return { spec, container: result?.kind === 'ready' ? result.container : undefined }
 }
 
-/** Undefined if the unit's file sets no host name that could be resolved. */
+/**
+ * The host name that the unit's file sets, or else the one that its container gets if it keeps data, which only its
+ * machine knows. Undefined if the name could not be resolved.
+ */
 export function hostnameOf(unit: UnitRecord, machine: Machine): string | undefined {
-  const { Hostname = '' } = readContainer(unit, machine).container ?? {}
-  return isAlias(Hostname) ? Hostname : undefined
+  const { spec, container = { Image: '' } } = readContainer(unit, machine)
+  const owner = {
+    unit: unit.name,
+    isGlobal: spec?.placement.global === true,
+    machineId: machine.id,
+  }
+  const name = defaultHostnameOf(container, owner) ?? container.Hostname ?? ''
+  return isAlias(name) ? name : undefined
 }
 
 /**
