@@ -39,6 +39,8 @@ export interface Crypto {
    * Issues a certificate with which a user connects to the API. Neither a machine nor a server can use it.
    */
   issueUserCertificate(ca: CertificateAuthority, claims: UserCertificateClaims): Promise<string>
+  /** Creates the certificate of a web server that nobody vouches for, and that is valid for no real name. */
+  createSelfSignedCertificate(key: KeyPair, claims: Omit<CaClaims, 'clusterId'>): Promise<string>
   /**
    * Parses and verifies the certificate of a machine. `pem` contains this certificate, followed by the link
    * certificates (see `createCaCertificate`). Undefined when the certificate is malformed, belongs to no

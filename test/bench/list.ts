@@ -206,6 +206,14 @@ const https = defineBenchmark({
   },
 })
 
+const proxyReload = defineBenchmark({
+  sizes: { changes: { full: 40, smoke: 2 }, hostNames: { full: 3, smoke: 1 } },
+  async run(options) {
+    const { benchProxyReload } = await import('./proxy-reload.ts')
+    return resultFromFigures(await benchProxyReload(options))
+  },
+})
+
 const networks = defineBenchmark({
   sizes: {
     rounds: { full: 15, smoke: 1 },
@@ -341,6 +349,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     command,
     ports,
     https,
+    'proxy-reload': proxyReload,
     networks,
     jobs,
     volumes,

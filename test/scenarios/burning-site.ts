@@ -39,7 +39,7 @@ const applicationFiles = {
 /** Traefik is not in Debian. This proxy serves the certificate of its routes, and one page of their backends. */
 const standInProxy = String.raw`#!/bin/sh
 cd /dev/shm; mkdir cgi-bin; touch ping; httpd -p 127.0.0.1:8082
-field() { sed -n "s/.*\"$1\": \"\(.*\)\",*$/\1/p" /etc/jangada/routes.yaml; }
+field() { sed -n "/\"stores\": /q; s/.*\"$1\": \"\(.*\)\",*$/\1/p" /etc/jangada/routes.yaml; }
 until [ -n "$(field certFile)" ]; do sleep 0.2; done
 printf %b "$(field certFile)" >cert; printf %b "$(field keyFile)" >key
 /usr/bin/openssl s_server -quiet -accept 8443 -cert cert -key key -WWW &

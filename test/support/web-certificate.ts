@@ -4,7 +4,12 @@ import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
 const dayMs = 86_400_000
 
 /** `certificatePem` is the chain, which ends with `rootPem`. The dates are in days from now. */
-export async function webCertificate(alternativeNames: string[], fromDays = -1, toDays = 30) {
+export async function webCertificate(
+  alternativeNames: string[],
+  fromDays = -1,
+  toDays = 30,
+  commonName = 'web',
+) {
   const crypto = nodeCrypto()
   const [caKey, key] = [await crypto.generateKey(), await crypto.generateKey()]
   const claims = {
@@ -16,7 +21,7 @@ export async function webCertificate(alternativeNames: string[], fromDays = -1, 
   const subject = {
     ...claims,
     ...key,
-    machineId: 'web',
+    machineId: commonName,
     roleCeiling: 'worker',
     alternativeNames,
   } as const

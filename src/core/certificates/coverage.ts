@@ -4,34 +4,103 @@ import type { CertificateRecord } from '../records/schemas/certificate.ts'
 export const isUploaded = ({ directory }: Pick<CertificateRecord, 'directory'>): boolean =>
   directory === undefined
 
-/** The names in a certificate that match `host`, the better one first. A wildcard stands for exactly one label. */
-export const namesMatching = (host: string): readonly string[] => [
-  host,
-  host.replace(/^[^.]+/, '*'),
-]
+/** The wildcard that stands for the first label of `name`. */
+const wildcardOver = (name: string): string => name.replace(/^[^.]+/, '*')
 
-/** Returns a lookup by host name. An uploaded certificate wins, then the exact name, then the later expiry. */
-export function certificateFinder(
-  all: readonly CertificateRecord[],
-): (host: string) => CertificateRecord | undefined {
-  const [uploaded, ordered] = [
-    new Map<string, CertificateRecord>(),
-    new Map<string, CertificateRecord>(),
-  ]
-  for (const each of all.toSorted((a, b) => a.notAfterMs - b.notAfterMs)) {
-    for (const name of each.names) (isUploaded(each) ? uploaded : ordered).set(name, each)
+/** Whether a certificate is valid for `host`. A wildcard stands for exactly one label. */
+export const covers = ({ names }: Pick<CertificateRecord, 'names'>, host: string): boolean =>
+  names.includes(host) || names.includes(wildcardOver(host))
+
+export interface CertificateChoice {
+  /** All that the proxies get, the best first. */
+  readonly served: readonly CertificateRecord[]
+  /** By the name of each certificate that is not served: the name of a better one that has some of its names. */
+  readonly supersededBy: ReadonlyMap<string, string>
+  /** The certificate that clients get for this host name. */
+  readonly find: (host: string) => CertificateRecord | undefined
+}
+
+/**
+ * Chooses one certificate for each name. An uploaded one is better than an ordered one, then the later expiry counts.
+ * So the choice needs no clock, and an expired upload never supersedes a valid one.
+ *
+ * Traefik cannot be told which certificate a name gets: it takes any whose names match, whatever their dates. So a
+ * certificate is served for all its names, or for none.
+ */
+export function chooseCertificates(all: readonly CertificateRecord[]): CertificateChoice {
+  const served: CertificateRecord[] = []
+  const supersededBy = new Map<string, string>()
+  const names = new ServedNames()
+  for (const certificate of all.toSorted(bestFirst)) {
+    const better = names.findBetter(certificate)
+    if (better === undefined) {
+      served.push(certificate)
+      names.add(certificate)
+    } else {
+      supersededBy.set(certificate.name, better.name)
+    }
   }
-  return (host) =>
-    namesMatching(host)
-      .map((name) => uploaded.get(name))
-      .find((each) => each !== undefined) ?? ordered.get(host)
+  return { served, supersededBy, find: (host) => names.find(host) }
 }
 
-/** The certificates for the proxies. A proxy would prefer an ordered certificate to an uploaded wildcard. */
-export function servedCertificates(all: readonly CertificateRecord[]): CertificateRecord[] {
-  const find = certificateFinder(all)
-  return all.filter((each) => isUploaded(each) || find(each.name) === each)
+const bestFirst = (a: CertificateRecord, b: CertificateRecord): number =>
+  Number(isUploaded(b)) - Number(isUploaded(a)) ||
+  b.notAfterMs - a.notAfterMs ||
+  b.storedMs - a.storedMs ||
+  (a.name < b.name ? -1 : 1)
+
+/**
+ * The names of the served certificates. Invariant: no two of them have the same name, and if one has a name below a
+ * wildcard of another, every version of Traefik takes the exact name.
+ */
+class ServedNames {
+  readonly #byName = new Map<string, Served>()
+  /** By wildcard: of the certificates with a name below it, the one with the lowest `sortKey`. */
+  readonly #lowestBelow = new Map<string, Served>()
+
+  find(host: string): CertificateRecord | undefined {
+    return (this.#byName.get(host) ?? this.#byName.get(wildcardOver(host)))?.certificate
+  }
+
+  /** A served certificate beside which this one would add no name, or would give Traefik a choice. */
+  findBetter(certificate: CertificateRecord): CertificateRecord | undefined {
+    const { name: first, names } = certificate
+    if (names.every((name) => this.find(name) !== undefined)) return this.find(first)
+    const sortKey = sortKeyOf(certificate)
+    for (const name of names) {
+      const same = this.#byName.get(name)
+      if (same !== undefined) return same.certificate
+      const above = this.#byName.get(wildcardOver(name))
+      if (above !== undefined && above.sortKey > sortKey) return above.certificate
+      const below = this.#lowestBelow.get(name)
+      if (below !== undefined && below.sortKey < sortKey) return below.certificate
+    }
+    return undefined
+  }
+
+  add(certificate: CertificateRecord): void {
+    const served = { certificate, sortKey: sortKeyOf(certificate) }
+    for (const name of certificate.names) {
+      this.#byName.set(name, served)
+      const wildcard = wildcardOver(name)
+      const lowest = this.#lowestBelow.get(wildcard)
+      if (lowest === undefined || served.sortKey < lowest.sortKey)
+        this.#lowestBelow.set(wildcard, served)
+    }
+  }
 }
+
+interface Served {
+  readonly certificate: CertificateRecord
+  readonly sortKey: string
+}
+
+/**
+ * Up to 3.7.5, Traefik prefers an exact name to a wildcard. Later versions sort the matching certificates by their
+ * sorted names, and take the last. `*` sorts first, so the two rules can differ only if both have a wildcard.
+ */
+const sortKeyOf = ({ names }: CertificateRecord): string =>
+  names.reduce((lowest, name) => (name < lowest ? name : lowest))
 
 /** The reserved names of RFC 2606, 6762, 7686 and 9476, all of `arpa`, and the endings that private networks use. */
 const privateName =

@@ -5,7 +5,7 @@ import type {
   AcmeOrderRecord,
   CertificateRecord,
 } from '../records/schemas/certificate.ts'
-import { certificateFinder, isPublicName, isUploaded } from './coverage.ts'
+import { chooseCertificates, isPublicName, isUploaded } from './coverage.ts'
 import { dayOf } from '../../base/text/text.ts'
 
 /** The records that decide the certificates of all host names. */
@@ -31,7 +31,7 @@ export interface HostFacts {
 }
 
 export function hostFactsOf(facts: CertificateFacts): HostFacts[] {
-  const find = certificateFinder(facts.certificates)
+  const { find } = chooseCertificates(facts.certificates)
   const current = facts.attempts.filter(({ directory }) => directory === facts.directory?.url)
   const attempts = new Map(current.map((each) => [each.host, each]))
   return facts.hosts.map((host) => {

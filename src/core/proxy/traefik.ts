@@ -20,6 +20,19 @@ const healthAddress = '127.0.0.1:8082'
 /** How long a stopping proxy waits for open requests. */
 const graceSeconds = 30
 
+/**
+ * PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. An older
+ * one does not start with the option, so only an image whose tag shows its version gets it.
+ */
+function aliasHeaderOptions(image: string): readonly string[] {
+  const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]?.split('.') ?? []
+  const [major = 0, minor = 0, patch = 0] = version.map(Number)
+  if ((major - 3 || minor - 7 || patch - 12) < 0) return []
+  return ['http', 'https', 'health'].map(
+    (name) => `--entrypoints.${name}.http.aliasheadersstrategy=delete`,
+  )
+}
+
 export function proxyUnitFile({ image, ports, machines }: ProxySettings): string {
   const words = [
     `--user ${proxyUser}:${proxyUser} --read-only --cap-drop ALL --security-opt no-new-privileges`,
@@ -34,6 +47,7 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     '--entrypoints.https.transport.respondingtimeouts.readtimeout=24h',
     `--entrypoints.https.transport.lifecycle.gracetimeout=${graceSeconds}s`,
     `--entrypoints.health.address=${healthAddress} --ping.manualrouting`,
+    ...aliasHeaderOptions(image),
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
     // The default of 2 s is as long as a container waits before it stops.
     '--providers.providersthrottleduration=100ms',
@@ -62,11 +76,19 @@ Priority=100
 ${machines === undefined ? '' : `MachineMetadata=${machines}\n`}`
 }
 
+interface Certificate {
+  readonly certificatePem: string
+  readonly keyPem: string
+}
+
 export interface RoutesInput {
   readonly hosts: readonly HostRecord[]
   /** The containers on `proxyNetwork`, as this machine sees them. */
   readonly endpoints: readonly EndpointRecord[]
-  readonly certificates: readonly { readonly certificatePem: string; readonly keyPem: string }[]
+  /** Those that `chooseCertificates` serves. */
+  readonly certificates: readonly Certificate[]
+  /** For the other names. Without it, Traefik generates an RSA key at each reload, before it applies the routes. */
+  readonly defaultCertificate: Certificate | undefined
   /** The address and plain HTTP port of the node that answers ACME challenges. */
   readonly node: string
 }
@@ -117,11 +139,21 @@ export function routesText(input: RoutesInput): string {
     // Only while nothing of the request was sent.
     retry: { retry: { attempts: 4 } },
   }
-  // Traefik does not watch the files that a configuration names (traefik/traefik#5495).
-  const certificates = input.certificates.map(({ certificatePem, keyPem }) => ({
-    certFile: certificatePem,
-    keyFile: keyPem,
-  }))
-  const tls = certificates.length > 0 && { tls: { certificates } }
-  return JSON.stringify({ http: { routers, services, middlewares }, ...tls }, undefined, 1)
+  const http = { routers, services, middlewares }
+  return JSON.stringify({ http, tls: tlsOf(input) }, undefined, 1)
 }
+
+/** Traefik refuses an empty section. */
+function tlsOf({ certificates, defaultCertificate }: RoutesInput): object | undefined {
+  if (certificates.length === 0 && defaultCertificate === undefined) return undefined
+  return {
+    certificates: certificates.length > 0 ? certificates.map(inline) : undefined,
+    stores: defaultCertificate && { default: { defaultCertificate: inline(defaultCertificate) } },
+  }
+}
+
+/** Traefik does not watch the files that a configuration names (traefik/traefik#5495). */
+const inline = ({ certificatePem, keyPem }: Certificate) => ({
+  certFile: certificatePem,
+  keyFile: keyPem,
+})

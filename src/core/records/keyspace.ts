@@ -288,6 +288,10 @@ export const certificates = defineRecords<
   typeof certificateSchemas.certificateSchema,
   [name: string]
 >('trust/certificates', certificateSchemas.certificateSchema)
+export const defaultCertificate = defineRecords<
+  typeof certificateSchemas.defaultCertificateSchema,
+  [name: 'proxy']
+>('trust/default-certificate', certificateSchemas.defaultCertificateSchema)
 export const acmeAccount = defineRecords<
   typeof certificateSchemas.acmeAccountSchema,
   [name: 'account']

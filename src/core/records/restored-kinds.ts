@@ -15,7 +15,7 @@ export const restoredKinds: Readonly<
   /** Credentials, and what only the old CA's key decrypts. */
   backup: [
     ...[k.tokens, k.users, k.secrets, k.registries, k.cloudConfigs, k.receivers],
-    ...[k.certificates, k.acmeAccount],
+    ...[k.certificates, k.defaultCertificate, k.acmeAccount],
   ],
   /** History, what controllers derive, and what applies again when a machine joins with its old id. */
   snapshot: [

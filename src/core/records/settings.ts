@@ -14,7 +14,8 @@ export const defaults = {
   acmeDirectory: 'https://acme-v02.api.letsencrypt.org/directory',
   acmeEmail: 'none',
   acmeRoot: 'public',
-  proxyImage: 'traefik:v3.7.1',
+  /** The newest patch release. `docs/releases.md` asks for it before each release. */
+  proxyImage: 'traefik:v3.7.13',
   proxyMachines: 'all',
   proxyPorts: '80,443',
   proxyReplicas: '2',

@@ -44,6 +44,7 @@ const readableByAll = [
   keyspace.registries,
   keyspace.hosts,
   keyspace.certificates,
+  keyspace.defaultCertificate,
   keyspace.acmeOrders,
   keyspace.subnets,
   keyspace.floatingAddresses,

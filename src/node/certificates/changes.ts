@@ -3,7 +3,7 @@ import { utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { escapeControlCharacters } from '../../base/text/control-characters.ts'
 import { cutText, dayOf, listNames } from '../../base/text/text.ts'
-import { isUploaded, namesMatching } from '../../core/certificates/coverage.ts'
+import { chooseCertificates, covers, isUploaded } from '../../core/certificates/coverage.ts'
 import { hostFactsOf } from '../../core/certificates/host-state.ts'
 import { certificatesMax } from '../../core/certificates/plan.ts'
 import { acmeAttempts, certificates, hosts } from '../../core/records/keyspace.ts'
@@ -11,12 +11,13 @@ import type { CertificateRecord } from '../../core/records/schemas/certificate.t
 import type { CaCertificateRecord } from '../../core/records/schemas/trust.ts'
 import type { Crypto, ServerCertificate } from '../../ports/crypto.ts'
 import { putEvent } from '../cluster-state/events.ts'
-import { listAll, listRecords } from '../cluster-state/follow.ts'
+import { listRecords } from '../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
   readLocalRecord,
   readRecord,
   type StoreContext,
+  timeSlicedReader,
   unchanged,
 } from '../cluster-state/record-access.ts'
 import { readCa } from '../enrol/ca.ts'
@@ -58,6 +59,35 @@ function checkUpload(
 }
 
 /**
+ * Throws JGD_CONFLICT if the upload would take a host name's valid certificate away, or could not be served for a host
+ * name that has none.
+ */
+function requireServed(
+  upload: CertificateRecord,
+  stored: readonly CertificateRecord[],
+  claimed: readonly string[],
+): void {
+  const before = chooseCertificates(stored)
+  const after = chooseCertificates([upload, ...stored.filter(({ name }) => name !== upload.name)])
+  const unserved = claimed.filter((host) => after.find(host) === undefined)
+  const lost = unserved.filter((host) => (before.find(host)?.notAfterMs ?? 0) > upload.storedMs)
+  const old = lost[0] && before.find(lost[0])?.name
+  const hintFor = (name: string) => ({
+    hint: `upload a certificate with the names of both, or remove the other one first: jangada secret certificate rm '${name}'`,
+  })
+  if (old !== undefined) {
+    const problem = `this would replace the certificate ${old}, but is not valid for ${listNames(lost)}`
+    throw new JangadaError('JGD_CONFLICT', problem, hintFor(old))
+  }
+  const wanted = unserved.filter((host) => covers(upload, host))
+  const better = after.supersededBy.get(upload.name)
+  if (wanted.length > 0 && better !== undefined) {
+    const problem = `this cannot be served for ${listNames(wanted)}: the certificate ${better} has another of its names, and lasts longer`
+    throw new JangadaError('JGD_CONFLICT', problem, hintFor(better))
+  }
+}
+
+/**
  * Replaces the certificate with the same first name. Rejects with JGD_CERTIFICATE_INVALID, JGD_CONFLICT or
  * JGD_TOO_MANY.
  */
@@ -72,27 +102,19 @@ export async function uploadCertificate(
     const ca = await readCa(store)
     const record = await certificateRecordOf(context, ca.value, upload)
     const { name, names } = record
-    const found = await readLocalRecord(store, certificates, name)
-    const { items } = await listAll(store, certificates.range, 'local', { keysOnly: true })
-    if (found === undefined && items.length >= certificatesMax)
+    const stored = await listRecords(timeSlicedReader(context), certificates, 'local')
+    const found = stored.find(({ value }) => value.name === name)
+    if (found === undefined && stored.length >= certificatesMax)
       throw new JangadaError(
         'JGD_TOO_MANY',
         `the cluster has ${certificatesMax} certificates already`,
       )
-    const covers = (all: readonly string[], host: string) =>
-      namesMatching(host).some((each) => all.includes(each))
-    const lost = (await listRecords(store, hosts, 'local'))
-      .map(({ value }) => value.host)
-      .filter((host) => covers(found?.value.names ?? [], host) && !covers(names, host))
-    if (lost.length > 0) {
-      throw new JangadaError(
-        'JGD_CONFLICT',
-        `this would replace the certificate ${name}, but is not valid for ${listNames(lost)}`,
-        {
-          hint: `remove the old one first: jangada secret certificate rm '${name}'`,
-        },
-      )
-    }
+    const claimed = await listRecords(store, hosts, 'local')
+    requireServed(
+      record,
+      stored.map(({ value }) => value),
+      claimed.map(({ value }) => value.host),
+    )
     const message = `a certificate for ${listNames(names)} was uploaded`
     return {
       value: record,

@@ -4,9 +4,8 @@ import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { isProxyUnit, proxyPrefix } from '../../base/network/proxy.ts'
-import { servedCertificates } from '../../core/certificates/coverage.ts'
-import { certificates, placements } from '../../core/records/keyspace.ts'
-import type { CertificateRecord } from '../../core/records/schemas/certificate.ts'
+import { chooseCertificates } from '../../core/certificates/coverage.ts'
+import { certificates, defaultCertificate, placements } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { follow, type FollowOptions, listRecords } from '../cluster-state/follow.ts'
@@ -21,9 +20,10 @@ import type { CallMethods } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 
 const retryMs = 1000
+/** Stands for the default certificate. No DNS name has parentheses. */
+export const defaultCertificateName = '(default)'
 
 const servedSchema = Type.Object({
-  names: Type.Array(Type.String()),
   /** The chain. */
   certificatePem: Type.String(),
   keyPem: Type.String(),
@@ -63,15 +63,17 @@ async function openCertificate(
   const placed = await listRecords(store, placements, 'linearizable', proxies)
   if (!placed.some(({ value }) => isProxyUnit(value.unit) && grantsAccess(value)))
     throw new JangadaError('JGD_FORBIDDEN', 'no proxy is placed on this machine')
-  const found = await readLocalRecord(store, certificates, name)
+  const found =
+    name === defaultCertificateName
+      ? await readLocalRecord(store, defaultCertificate, 'proxy')
+      : await readLocalRecord(store, certificates, name)
   const key = found && (await openValue(clusterKeys, found.key, found.value.sealed))
   if (found === undefined || key === undefined)
     throw new JangadaError(
       'JGD_NOT_FOUND',
       `the certificate ${name} is gone or cannot be decrypted`,
     )
-  const { names, certificatePem } = found.value
-  return { names, certificatePem, keyPem: fromUtf8(key) }
+  return { certificatePem: found.value.certificatePem, keyPem: fromUtf8(key) }
 }
 
 export interface ProxyCertificatesOptions {
@@ -91,29 +93,39 @@ export class ProxyCertificates {
   readonly #options: ProxyCertificatesOptions
   readonly #task = new CoalescedTask(() => this.#update())
   readonly #records = new RecordView(certificates, () => this.#task.request())
+  readonly #default = new RecordView(defaultCertificate, () => this.#task.request())
   /** By name, in the order of the names. Undefined until all were read once. */
   #opened: ReadonlyMap<string, ServedCertificate> | undefined
 
   constructor(options: ProxyCertificatesOptions) {
     this.#options = options
     // A local read could be older than the certificates that the proxy already has.
-    void follow({
-      ...options,
-      range: certificates.range,
-      copy: this.#records,
-      consistency: 'linearizable',
-    })
+    const common = { ...options, consistency: 'linearizable' } as const
+    void follow({ ...common, range: certificates.range, copy: this.#records })
+    void follow({ ...common, range: defaultCertificate.range, copy: this.#default })
   }
 
   /** Undefined until the certificates were read once. The proxy should keep its earlier ones until then. */
   get current(): readonly ServedCertificate[] | undefined {
-    return this.#opened && [...this.#opened.values()]
+    return (
+      this.#opened &&
+      [...this.#opened].flatMap(([name, each]) => (name === defaultCertificateName ? [] : each))
+    )
+  }
+
+  /** Undefined until `current` is known, and until the leader has created it. */
+  get default(): ServedCertificate | undefined {
+    return this.#opened?.get(defaultCertificateName)
   }
 
   async #update(): Promise<void> {
     const { clock, log, signal, onChange } = this.#options
+    if (this.#records.revision === undefined || this.#default.revision === undefined) return
     const opened = new Map<string, ServedCertificate>()
-    const records = servedCertificates(this.#records.values)
+    const records = [
+      ...chooseCertificates(this.#records.values).served,
+      ...this.#default.values.map((each) => ({ ...each, name: defaultCertificateName })),
+    ]
     try {
       for (const record of records.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
         if (signal.aborted) return
@@ -133,7 +145,13 @@ export class ProxyCertificates {
     if (!isSame && !signal.aborted) onChange()
   }
 
-  async #open({ name, certificatePem }: CertificateRecord): Promise<ServedCertificate | undefined> {
+  async #open({
+    name,
+    certificatePem,
+  }: {
+    readonly name: string
+    readonly certificatePem: string
+  }): Promise<ServedCertificate | undefined> {
     const known = this.#opened?.get(name)
     if (known?.certificatePem === certificatePem) return known
     try {

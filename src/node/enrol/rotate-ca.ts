@@ -13,6 +13,7 @@ import {
   bmcs,
   caCertificate,
   certificates,
+  defaultCertificate,
   machines,
   members,
   cloudConfigs,
@@ -174,6 +175,7 @@ export async function encryptSecretsAgain(
   await reencryptRecords(context, acmeAccount)
   await reencryptRecords(context, acmeOrders)
   await reencryptRecords(context, certificates)
+  await reencryptRecords(context, defaultCertificate)
   // A task gets its passphrase from a target, so the targets come first.
   await reencryptRecords(context, backupTargets)
   await reencryptRecords(context, backupTasks)

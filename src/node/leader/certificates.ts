@@ -16,6 +16,7 @@ import {
   acmeOrders,
   certificates,
   clusterSettings,
+  defaultCertificate,
   hosts,
   serviceStatuses,
 } from '../../core/records/keyspace.ts'
@@ -43,6 +44,11 @@ const stepEveryMs = 1000
 const checkEveryMs = 15_000
 const deletionsMax = 100
 const causeCharactersMax = 300
+/** A browser's exception ends with the certificate, so it has the date of RFC 5280 for "no expiry". */
+const defaultValidity = {
+  notBeforeMs: Date.UTC(2020, 0),
+  notAfterMs: Date.UTC(9999, 11, 31, 23, 59, 59),
+}
 
 export interface CertificatePorts extends Pick<EnrolContext, 'crypto' | 'clusterKeys'> {
   readonly acme: Acme
@@ -92,6 +98,7 @@ export class CertificateController {
   }
 
   async #pass(): Promise<void> {
+    if (this.#views.hosts.values.length > 0) await this.#createDefaultCertificate()
     const facts = this.facts()
     if (facts === undefined) return
     const plan = planCertificates(facts, this.#isProxyReady())
@@ -117,6 +124,20 @@ export class CertificateController {
     )
     await sleep(this.#context.clock, stepEveryMs, this.#leaderTerm.signal)
     this.#runner.wake()
+  }
+
+  /** Does nothing if the cluster has one. */
+  async #createDefaultCertificate(): Promise<void> {
+    const { store, crypto } = this.#context
+    if ((await readLocalRecord(store, defaultCertificate, 'proxy')) !== undefined) return
+    const ca = await readCa(store)
+    const key = defaultCertificate.key('proxy')
+    const pair = await crypto.generateKey()
+    const certificatePem = await crypto.createSelfSignedCertificate(pair, defaultValidity)
+    const sealed = await sealValue(this.#context, ca.value, key, utf8(pair.privateKeyPem))
+    const put = defaultCertificate.put({ v: 1, certificatePem, sealed }, 'proxy')
+    if (!(await this.#commit([unchanged(key, undefined), unchanged(ca.key, ca)], [put])))
+      this.#runner.wake()
   }
 
   #isProxyReady(): boolean {

@@ -59,6 +59,7 @@ export function nodeCrypto(): Crypto {
     readCsr,
     issueCertificate,
     issueUserCertificate,
+    createSelfSignedCertificate,
     readCertificate: async (pem, caCertificatePem) => {
       const [certificate, ...issuers] = parseChain(pem)
       const caKey = publicKeyOf(caCertificatePem)
@@ -168,6 +169,25 @@ const createCaCertificate: Crypto['createCaCertificate'] = async (key, claims, p
       ),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(issuer?.publicKey ?? publicKey),
+    ],
+  })
+  return toPemFile(certificate)
+}
+
+const createSelfSignedCertificate: Crypto['createSelfSignedCertificate'] = async (key, claims) => {
+  const x509 = await x509Library()
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    // Strangers see this certificate, so it does not name the cluster.
+    name: 'CN=Jangada default certificate',
+    keys: await toCryptoKeys(key),
+    notBefore: new Date(claims.notBeforeMs),
+    notAfter: new Date(claims.notAfterMs),
+    signingAlgorithm: signing,
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
+      new x509.SubjectAlternativeNameExtension([{ type: 'dns', value: 'default.jangada.invalid' }]),
     ],
   })
   return toPemFile(certificate)

@@ -5,6 +5,7 @@ import { parseCertificate } from './certificates.ts'
 
 const chainCharactersMax = 16_384
 const dnsName = /^DNS:((?:\*\.)?[\w.-]{1,251})$/
+const commonHostName = /^CN=((?:\*|[\w-]+)\.(?:[\w-]+\.)*[a-z][\w-]*)$/im
 
 function parseKey(pem: string): KeyObject | undefined {
   try {
@@ -38,6 +39,10 @@ export const readServerCertificate: Crypto['readServerCertificate'] = (chainPem,
     entries.flatMap((each) => dnsName.exec(each)?.[1]?.toLowerCase() ?? []),
   )
   if (name === undefined) return { problem: 'the certificate has no DNS name in subjectAltName' }
+  // Clients ignore the common name, but Traefik would serve the certificate for it, in place of the right one.
+  const commonName = commonHostName.exec(first.subject)?.[1]?.toLowerCase()
+  if (commonName !== undefined && ![name, ...others].includes(commonName))
+    return { problem: `the common name ${commonName} is missing from subjectAltName` }
   return {
     names: [name, ...others],
     // Node returns undefined for an empty name.

@@ -1,6 +1,6 @@
 /** When certificates are ordered, renewed and deleted. */
 import t from 'tap'
-import { isPublicName, servedCertificates } from '../../../src/core/certificates/coverage.ts'
+import { chooseCertificates, isPublicName } from '../../../src/core/certificates/coverage.ts'
 import type { CertificateFacts } from '../../../src/core/certificates/host-state.ts'
 import {
   certificatesMax,
@@ -111,7 +111,7 @@ t.test('an uploaded wildcard wins for one label', async (t) => {
   })
   t.same([start, obsolete.orders], [hosts.slice(1), [host]])
   const apex = certificate('jangada.dev')
-  t.same(servedCertificates([certificate(), wildcard, apex]), [wildcard, apex])
+  t.same(chooseCertificates([certificate(), wildcard, apex]).served, [wildcard, apex])
 })
 
 t.test('a certificate and a back-off outlive their host name for a while', async (t) => {

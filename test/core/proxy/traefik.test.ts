@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { proxyUnitFile, routesText } from '../../../src/core/proxy/traefik.ts'
 import type { EndpointRecord } from '../../../src/core/records/schemas/overlay.ts'
@@ -27,7 +28,22 @@ t.test("only the owner's containers get the requests of a host name", async (t) 
       endpoint('10.0.0.3', { service: 'shop-web@.service' }),
     ],
     certificates: [],
+    defaultCertificate: undefined,
     node: 'node:7380',
   })
   t.same(text.match(/10\.0\.0\.\d/g), ['10.0.0.1'])
+})
+
+t.test('only a Traefik that knows the option drops headers that pose as others', async (t) => {
+  const settings = proxySettingsOf(undefined)
+  const hasOption = (image: string): boolean =>
+    proxyUnitFile({ ...settings, image }).includes('https.http.aliasheadersstrategy=delete')
+  const newer = [settings.image, 'mirror.lan:5000/traefik:3.8.0', 'traefik:v3.7.12@sha256:00']
+  const others = ['traefik:v3.7.1', 'traefik:v3.6.25', 'traefik', '10.9.20.1:5000/traefik:mine']
+  t.same([...newer, ...others].filter(hasOption), newer)
+})
+
+t.test('the documentation names the default image', async (t) => {
+  const page = readFileSync(new URL('../../../docs/host-names.md', import.meta.url), 'utf8')
+  t.ok(page.includes(`\`${proxySettingsOf(undefined).image}\``))
 })

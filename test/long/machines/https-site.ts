@@ -4,11 +4,10 @@ import path from 'node:path'
 import { busyboxImage } from '../../../rack/lifecycle/images.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import { until } from '../../../rack/until.ts'
-import { proxySettingsOf } from '../../../src/core/records/settings.ts'
 import { projectOn, waitOptions } from '../../scenarios/compose-fixture.ts'
 import { preparePebble } from '../../support/pebble.ts'
 import type { HttpsReport } from './https-client.ts'
-import { condaPrefix } from '../../support/conda.ts'
+import { installTraefik, testedProxyImage } from '../../support/traefik.ts'
 
 export const clusterHosts = ['n1', 'n2', 'n3']
 export const client = 'n4'
@@ -16,15 +15,14 @@ const floatingAddress = '10.77.0.50'
 const repository = path.join(import.meta.dirname, '../../..')
 const slowly = { timeoutMs: 900_000 }
 
-/** Gives each machine the default image of the proxy, made from conda-forge's Traefik of the same version. */
+/** Gives each machine an image with conda-forge's Traefik, and makes it the cluster's `proxy-image`. */
 export async function importProxyImage(rack: Rack): Promise<void> {
-  const { image } = proxySettingsOf(undefined)
-  const version = image.split(':v')[1]
-  const directory = await condaPrefix(`traefik-${version}`, `traefik=${version}`)
+  const directory = await installTraefik()
   // conda-forge's build needs a loader.
   const script = `cd $(mktemp -d); mkdir bin; cp $(command -v busybox) bin; ln -s busybox bin/sh; ln -s busybox bin/wget
-    tar -ch bin -C / $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) -C ${directory}/bin traefik | docker import -c 'ENTRYPOINT ["/traefik"]' - ${image}`
+    tar -ch bin -C / $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) -C ${directory} traefik | docker import -c 'ENTRYPOINT ["/traefik"]' - ${testedProxyImage}`
   await Promise.all(clusterHosts.map((host) => rack.sh(host, ['sh', '-ec', script], slowly)))
+  await rack.sh('n1', ['jangada', 'cluster', 'set', `proxy-image=${testedProxyImage}`])
 }
 
 /** Stands in for DNS: the client and Pebble find these names at the floating address. */

@@ -21,3 +21,23 @@ export function pointHostsAt(cluster: SimulatedCluster, machine: SimulatedMachin
     return response?.status === 200 ? String(response.value) : undefined
   }
 }
+
+interface KeyFiles {
+  readonly certFile: string
+  readonly keyFile: string
+}
+
+interface Routes {
+  readonly http: { readonly routers: Readonly<Record<string, object>> }
+  readonly tls?: {
+    readonly certificates?: readonly KeyFiles[]
+    readonly stores?: { readonly default: { readonly defaultCertificate: KeyFiles } }
+  }
+}
+
+/** Traefik's configuration on each machine that has one. */
+export const routesOfProxies = ({ machines }: SimulatedCluster): Routes[] =>
+  machines.flatMap(({ proxyFiles }) => {
+    const text = proxyFiles.contentAt('/run/secrets-of/jangada-proxy@.service/routes.yaml')
+    return text === undefined ? [] : [JSON.parse(text) as Routes]
+  })

@@ -52,6 +52,13 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
     },
     issueCertificate,
     issueUserCertificate: issueCertificate,
+    createSelfSignedCertificate: async ({ privateKeyPem }, { notBeforeMs, notAfterMs }) =>
+      simulatedServerCertificate(
+        privateKeyPem,
+        ['default.jangada.invalid'],
+        notBeforeMs,
+        notAfterMs,
+      ),
     readCertificate: async (pem, caCertificatePem) =>
       readSimulatedCertificate(pem, caCertificatePem),
     issuerKeyHashes: (pem) => issuerSpkis(pem).map(hashHex),

@@ -67,6 +67,7 @@ t.test('a wrong certificate is refused with the cause, and changes nothing', asy
     ],
     [await issue(['shop.test'], -9, -2), /expired on \d/],
     [await issue(['shop.test'], 2), /not valid before/],
+    [await issue(['shop.test'], -1, 30, 'other.test'), /other\.test is missing/],
     [await issue(['10.0.0.1']), /no DNS name/],
   ] as const) {
     t.match((await upload(body)).value.error, { code: 'JGD_CERTIFICATE_INVALID', message })
@@ -82,6 +83,27 @@ t.test('a wrong certificate is refused with the cause, and changes nothing', asy
     1,
     'it has replaced the first',
   )
+})
+
+t.test('an upload that would leave a host name without its certificate is refused', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  const add = async (names: string[], days: number) => {
+    const { certificatePem, keyPem } = await issue(names, -1, days)
+    files.set('both.pem', keyPem + certificatePem)
+    return jangada('cert add both.pem both.pem')
+  }
+  claim(node, 'a.test', 'b.test', 'c.test')
+  t.match(await add(['a.test', 'b.test'], 30), { code: 0 })
+  const before = await everything(node)
+  t.match(await add(['b.test', 'c.test'], 60), { code: 1, err: /not valid for a\.test/ })
+  t.match(await add(['b.test'], 60), { code: 1, err: /not valid for a\.test/ })
+  t.match(await add(['b.test', 'c.test'], 10), { code: 1, err: /cannot be served for c\.test/ })
+  t.equal(await everything(node), before)
+
+  t.match(await add(['b.test', 'a.test'], 10), { code: 0, out: /not served.*rm 'a\.test'/s })
+  t.match((await jangada('cert ls')).out, /- +b\.test +upload +superseded by a\.test/)
+  t.match(await jangada('cert rm a.test'), { code: 0 })
+  t.match((await jangada('cert ls')).out, /a\.test +b\.test +upload +valid/)
 })
 
 t.test('an ACME directory that cannot be used is refused with the cause', async (t) => {

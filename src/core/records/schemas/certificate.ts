@@ -33,6 +33,13 @@ export const certificateSchema = Type.Object({
 })
 export type CertificateRecord = Type.Static<typeof certificateSchema>
 
+/** `/jangada/trust/default-certificate/proxy`: what every proxy serves for a name without a certificate. */
+export const defaultCertificateSchema = Type.Object({
+  v: version,
+  certificatePem: Type.String({ maxLength: pemMax }),
+  sealed,
+})
+
 /** `/jangada/trust/acme/account`: the key of the cluster's account at every ACME directory. */
 export const acmeAccountSchema = Type.Object({ v: version, sealed })
 

@@ -97,7 +97,13 @@ export class ProxyRoutes {
     const certificates = inputs?.certificates.current
     if (inputs?.hosts.revision === undefined || !certificates || !endpoints || !subnet) return
     const node = `${overlayAddressOf(subnet)}:${plainPort}`
-    const text = routesText({ hosts: inputs.hosts.values, endpoints, certificates, node })
+    const text = routesText({
+      hosts: inputs.hosts.values,
+      endpoints,
+      certificates,
+      defaultCertificate: inputs.certificates.default,
+      node,
+    })
     if (text === this.#written?.text) return
     const file = { name: routesFile.name, bytes: utf8(text), uid: proxyUser, gid: 0, mode: 0o440 }
     // All proxies of a machine share the directory of their service.

@@ -1,5 +1,6 @@
 /** The certificates of host names. No route returns a key. */
 import * as Type from 'typebox'
+import { type CertificateChoice, chooseCertificates } from '../../../core/certificates/coverage.ts'
 import {
   certificateStateOf,
   certificateStateSchema,
@@ -25,6 +26,11 @@ const rowSchema = Type.Object(
     ),
     issuer: Type.String(),
     notAfterMs: Type.Number(),
+    supersededBy: Type.Optional(
+      Type.String({
+        description: 'Set if it is not served: the better certificate that has some of its names.',
+      }),
+    ),
   },
   { title: 'CertificateRow' },
 )
@@ -71,8 +77,11 @@ export const certificateRoutes = (context: ApiContext): Route[] => [
       }),
       responses: { 200: rowSchema },
     },
-    handler: async ({ body }) =>
-      rowOf(await uploadCertificate(context, body.certificatePem, body.keyPem)),
+    handler: async ({ body }) => {
+      const record = await uploadCertificate(context, body.certificatePem, body.keyPem)
+      const { certificates } = await readCertificateFacts(context, [])
+      return rowOf(record, chooseCertificates(certificates))
+    },
   }),
   route({
     method: 'DELETE',
@@ -111,17 +120,26 @@ async function list(context: ApiContext): Promise<CertificateList> {
     context,
     claimed.map(({ value }) => value.host),
   )
+  const choice = chooseCertificates(facts.certificates)
   return {
     hosts: hostFactsOf(facts).map((each) => ({
       host: each.host,
       ...(each.certificate && { certificate: each.certificate.name }),
       ...certificateStateOf(each, facts.nowMs),
     })),
-    certificates: facts.certificates.map(rowOf),
+    certificates: facts.certificates.map((each) => rowOf(each, choice)),
   }
 }
 
-const rowOf = ({ name, names, directory, issuer, notAfterMs }: CertificateRecord) => ({
-  ...{ name, names, issuer, notAfterMs },
-  ...(directory !== undefined && { directory }),
-})
+function rowOf(certificate: CertificateRecord, choice: CertificateChoice) {
+  const { name, names, directory, issuer, notAfterMs } = certificate
+  const supersededBy = choice.supersededBy.get(name)
+  return {
+    name,
+    names,
+    issuer,
+    notAfterMs,
+    ...(directory !== undefined && { directory }),
+    ...(supersededBy !== undefined && { supersededBy }),
+  }
+}

@@ -35,7 +35,7 @@ function rowsOf({ hosts, certificates }: CertificateList): Row[] {
       .map((each) => ({
         host: '-',
         certificate: each,
-        message: `unused; its last day is ${dayOf(each.notAfterMs)}`,
+        message: `${each.supersededBy === undefined ? 'unused' : `superseded by ${each.supersededBy}`}; its last day is ${dayOf(each.notAfterMs)}`,
       })),
   ]
 }
@@ -75,6 +75,12 @@ const add = defineCommand({
     const row = await openNode(args).addCertificate(body)
     printResult(args, row, [
       `Certificate for ${row.names.join(', ')} stored, valid until ${dayOf(row.notAfterMs)}`,
+      ...(row.supersededBy === undefined
+        ? []
+        : [
+            `It is not served: the certificate ${row.supersededBy} has some of its names, and lasts longer`,
+            `next: to serve it, run: jangada secret certificate rm '${row.supersededBy}'`,
+          ]),
     ])
   },
 })

@@ -849,6 +849,8 @@ export interface CertificateRow {
   directory?: string
   issuer: string
   notAfterMs: number
+  /** Set if it is not served: the better certificate that has some of its names. */
+  supersededBy?: string
 }
 
 export interface CertificateState {

@@ -1,0 +1,33 @@
+/** Traefik ignores dates, so it must get only one certificate for a name. `test/long/services/proxy-certificates.ts` asks Traefik itself. */
+import t from 'tap'
+import type { CertificateList } from '../../../src/node/api/certificates/certificates.ts'
+import { routesOfProxies } from '../../sim/helpers/certificate-helpers.ts'
+import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import { request, submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import { simulatedServerCertificate } from '../../sim/ports/crypto.ts'
+
+const dayMs = 86_400_000
+const keyPem = `SIMULATED PRIVATE KEY ${'0'.repeat(32)}`
+
+t.test('after each renewal, the proxies have only the certificate of the list', async (t) => {
+  const cluster = await startCluster(3)
+  const hosts = 'ServiceHost=a.test:80\nServiceHost=www.a.test:80'
+  await submitUnit(cluster, 'site.service', unitFile(`OverlayNetwork=site\n${hosts}`))
+  await cluster.runUntil(() => routesOfProxies(cluster).length === 2, timeoutMs)
+  const renewals = [
+    ['www.a.test'],
+    ['a.test', 'www.a.test'],
+    ['www.a.test', 'a.test'],
+    ['*.a.test', 'a.test'],
+  ]
+  for (const [at, names] of renewals.entries()) {
+    const notAfterMs = Date.UTC(2030, 0) + at * dayMs
+    const certificatePem = simulatedServerCertificate(keyPem, names, 0, notAfterMs)
+    await request(cluster, 'POST', '/v1/certificates', { certificatePem, keyPem })
+    await cluster.runFor(2000)
+    const list = await request<CertificateList>(cluster, 'GET', '/v1/certificates')
+    t.match(list.hosts.at(-1), { host: 'www.a.test', certificate: names[0], notAfterMs })
+    for (const { tls } of routesOfProxies(cluster))
+      t.same(tls?.certificates, [{ certFile: certificatePem, keyFile: keyPem }], names.join())
+  }
+})
