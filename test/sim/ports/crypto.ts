@@ -52,13 +52,7 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
     },
     issueCertificate,
     issueUserCertificate: issueCertificate,
-    createSelfSignedCertificate: async ({ privateKeyPem }, { notBeforeMs, notAfterMs }) =>
-      simulatedServerCertificate(
-        privateKeyPem,
-        ['default.jangada.invalid'],
-        notBeforeMs,
-        notAfterMs,
-      ),
+    createSelfSignedCertificate,
     readCertificate: async (pem, caCertificatePem) =>
       readSimulatedCertificate(pem, caCertificatePem),
     issuerKeyHashes: (pem) => issuerSpkis(pem).map(hashHex),
@@ -104,6 +98,11 @@ export const simulatedServerCertificate = (
   notAfterMs: number,
 ): string =>
   encodePem('SERVER', '', { keyHash: simulatedKeyHash(keyPem), names, notBeforeMs, notAfterMs })
+
+const createSelfSignedCertificate: Crypto['createSelfSignedCertificate'] = async (key, claims) => {
+  const names = ['default.jangada.invalid']
+  return simulatedServerCertificate(key.privateKeyPem, names, claims.notBeforeMs, claims.notAfterMs)
+}
 
 const readServerCertificate: Crypto['readServerCertificate'] = (certificatePem, keyPem) => {
   const { keyHash, ...facts } = decodePem('SERVER', certificatePem) ?? {}
