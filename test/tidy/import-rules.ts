@@ -20,6 +20,11 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/records': { folders: ['base', 'core/store'], packages: ['typebox', 'yaml'] },
   'core/compose': { folders: ['base', 'core/units'], packages: ['yaml', 'diff'] },
   'core/jobs': { folders: ['base', 'core/units'], packages: ['typebox'], types: ['core/records'] },
+  'core/trust': {
+    folders: ['base', 'core/units'],
+    packages: ['typebox', 'yaml'],
+    types: ['core/records'],
+  },
   'core/alerts': { folders: ['base', 'core/volumes'], packages: [], types: ['core/records'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
   // node:zlib is for `crc32` and for compressing the stored copies of unit logs, and node:async_hooks for

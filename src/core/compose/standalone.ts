@@ -2,6 +2,7 @@
 import { utf8 } from '../../base/encoding/bytes.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
 import { declaredServices } from './deployment.ts'
+import { findKeyWithoutPermission } from './limited-keys.ts'
 import { loadProject } from './load.ts'
 import type { PlanOptions, ProjectPlan } from './plan.ts'
 import { planProject } from './project.ts'
@@ -19,6 +20,8 @@ export interface StandalonePlan {
   /** Undefined if there are errors. */
   readonly plan: ProjectPlan | undefined
   readonly declared: readonly string[]
+  /** Why a limited token may not deploy the file. */
+  readonly limitProblem: Problem | undefined
   readonly errors: readonly Problem[]
   readonly warnings: readonly Problem[]
 }
@@ -52,6 +55,7 @@ export function planStandalone({
   return {
     plan: plan !== undefined && report.errors.length === 0 ? withoutFunctions(plan) : undefined,
     declared: loaded === undefined ? [] : declaredServices(loaded),
+    limitProblem: loaded && plan && findKeyWithoutPermission(loaded.root),
     errors: report.errors.slice(0, problemsMax),
     warnings: report.warnings.slice(0, problemsMax),
   }

@@ -1,13 +1,32 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
+import { isProjectName } from '../../base/units/projects.ts'
 import type { SecretRecord } from '../records/schemas/trust.ts'
-import { allowsUnit, type TokenLimits } from './token-limits.ts'
+import { allowsUnit, parseUnitPattern, type TokenLimits } from './token-limits.ts'
 
 type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>
 
-/** Returns an error if the unit is not allowed to use the secret. */
-export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaError | undefined =>
-  allowsUnit(secret, unit) ? undefined : notAllowedError(unit, secret.name)
+/** The entry of a secret's allowlist for all units of a project. No unit has a slash in its name. */
+export const projectEntry = (project: string): string => `project/${project}`
+
+/** An entry of an allowlist in its stored form: `project/NAME`, or a pattern of units. Undefined if it is neither. */
+export function parseAllowlistEntry(text: string): string | undefined {
+  const [, project] = /^project\/(.*)$/s.exec(text) ?? []
+  if (project === undefined) return parseUnitPattern(text)
+  return isProjectName(project) ? text : undefined
+}
+
+const allowsProject = (secret: Secret | undefined, project: string | undefined): boolean =>
+  project !== undefined && secret?.units?.includes(projectEntry(project)) === true
+
+/** Returns an error if the unit is not allowed to use the secret. `project` is the one that owns the unit. */
+export function checkUnitMayUseSecret(
+  { name, project }: { readonly name: string; readonly project: string | undefined },
+  secret: Secret,
+): JangadaError | undefined {
+  if (allowsUnit(secret, name) || allowsProject(secret, project)) return undefined
+  return notAllowedError(project === undefined ? name : projectEntry(project), secret.name)
+}
 
 /**
  * Like `checkUnitMayUseSecret`, for a unit submitted with a limited token (limited to some units or machines).
@@ -18,7 +37,7 @@ export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaErro
  *
  * A token that is limited only to machines can give its unit any name, including one on the allowlist of another team.
  * So that token may use only secrets that are allowed for all units. Likewise, a token for a project chooses the names
- * of its services. It may use the project's secrets, and those that are allowed for all these names.
+ * of its services. It may use the secrets that are allowed for its project, or for all units.
  */
 export function checkLimitedTokenMayUseSecret(
   limits: TokenLimits,
@@ -27,15 +46,14 @@ export function checkLimitedTokenMayUseSecret(
   secret: Secret | undefined,
 ): JangadaError | undefined {
   const hasAllowlist = secret?.units !== undefined && secret.project === undefined
+  const isForAll = hasAllowlist && allowsUnit(secret, '*.service')
   if (limits.project !== undefined) {
-    const all = `${limits.project}-*`
-    const isAllowed =
-      secret?.project === limits.project || (hasAllowlist && allowsUnit(secret, all))
-    return isAllowed ? undefined : notAllowedError(`'${all}'`, name)
+    if (isForAll || allowsProject(secret, limits.project)) return undefined
+    return notAllowedError(projectEntry(limits.project), name)
   }
   if (limits.units !== undefined)
     return hasAllowlist && allowsUnit(secret, unit) ? undefined : notAllowedError(unit, name)
-  if (hasAllowlist && allowsUnit(secret, '*.service')) return undefined
+  if (isForAll) return undefined
   return new JangadaError(
     'JGD_FORBIDDEN',
     `${unit} may not use the secret ${name}: a token that is limited only to machines may use only secrets that are allowed for '*'`,
@@ -53,6 +71,8 @@ const notAllowedError = (unit: string, name: string): JangadaError =>
 /** The cluster's records about a secret that a machine asks for. */
 export interface SecretRequestFacts {
   readonly unit: string
+  /** The project that owns the unit. */
+  readonly project?: string | undefined
   readonly name: string
   /** The unit is placed on the machine that asks, and is not displaced. */
   readonly isPlaced: boolean
@@ -65,6 +85,7 @@ export interface SecretRequestFacts {
 /** Returns an error if the machine is not allowed to read the secret. */
 export function checkMachineMayReadSecret({
   unit,
+  project,
   name,
   isPlaced,
   unitSecrets,
@@ -83,7 +104,8 @@ export function checkMachineMayReadSecret({
       },
     )
   }
-  return record === undefined ? unknownSecretError(name) : checkUnitMayUseSecret(unit, record)
+  if (record === undefined) return unknownSecretError(name)
+  return checkUnitMayUseSecret({ name: unit, project }, record)
 }
 
 export const unknownSecretError = (name: string): JangadaError =>

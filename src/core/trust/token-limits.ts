@@ -6,8 +6,11 @@
  * units can run only on those machines. A token for a project has access to that project, and to the units of its
  * services.
  */
+import { assertNever } from '../../base/assert.ts'
 import { globMatches } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
+import { rowsOf, type Restriction, type SettingRow, settingRows } from '../units/limits/settings.ts'
+import type { UnitUses } from '../units/limits/uses.ts'
 import type { TokenRecord } from '../records/schemas/trust.ts'
 
 export interface TokenLimits {
@@ -63,29 +66,15 @@ export const staysOnMachines = (
     return required.length > 0 && required.every((value) => values.includes(value))
   })
 
-/** The parts of a unit file that can affect other units. */
-export interface SubmittedUnit {
-  readonly name: string
-  readonly rules: PlacementRules
-  readonly before: readonly string[]
-  /** The units of `DependsOn=`, if it applies across machines. */
-  readonly dependsOn?: readonly string[]
-  readonly volumes: readonly string[]
-  readonly networks: readonly string[]
-  readonly blobs: readonly string[]
-}
-
 /** Why a limited token is not allowed to submit a unit, and what to write instead. */
 export interface LimitProblem {
   readonly message: string
   readonly hint: string
 }
 
-export function findLimitProblem(
-  limits: TokenLimits,
-  unit: SubmittedUnit,
-): LimitProblem | undefined {
-  const { name, rules, before, volumes } = unit
+/** Applies the table in `core/units/limits/settings.ts`, except for what needs the cluster's records. */
+export function findLimitProblem(limits: TokenLimits, unit: UnitUses): LimitProblem | undefined {
+  const { name, rules } = unit
   if (!allowsUnit(limits, name)) return noAccessProblem(limits, name)
   if (!staysOnMachines(limits, rules)) {
     return {
@@ -93,54 +82,124 @@ export function findLimitProblem(
       hint: `add to [X-Fleet]: MachineMetadata=${requiredLabels(limits)}`,
     }
   }
-  const names = [
-    ...rules.conflicts.map((value) => ['Conflicts', value] as const),
-    ...rules.replaces.map((value) => ['Replaces', value] as const),
-    ...before.map((value) => ['Before', value] as const),
-    ...(unit.dependsOn ?? []).map((value) => ['DependsOn', value] as const),
+  const problems = [
+    ...unit.keys.map((key) =>
+      findSettingProblem(limits, `${key.replace(/^.*?\./, '')}=`, rowsOf('keys').get(key)),
+    ),
+    ...unit.flags.map((flag) => findSettingProblem(limits, `--${flag}`, rowsOf('flags').get(flag))),
+    ...settingRows.flatMap(({ only = [], why }) =>
+      only.map((restriction) => findValueProblem(limits, unit, restriction, why)),
+    ),
   ]
-  const other = names.find(([, value]) => !coversUnitPattern(limits, value))
-  if (other !== undefined) {
-    const setting = `${other[0]}=${other[1]}`
-    return { message: `${name}: ${setting} affects other units`, hint: ownNamesHint(limits) }
-  }
-  const volume = volumes.find((each) => !coversResourceName(limits, each))
-  if (volume !== undefined) {
+  const problem = problems.find((each) => each !== undefined)
+  return problem && { ...problem, message: `${name}: ${problem.message}` }
+}
+
+function findSettingProblem(
+  limits: TokenLimits,
+  setting: string,
+  row: SettingRow | undefined,
+): LimitProblem | undefined {
+  if (row === undefined || row.who === 'nobody') {
     return {
-      message: `${name}: the volume ${volume} may hold the data of other units`,
-      hint: ownNamesHint(limits),
+      message: `a limited token may not use ${setting}`,
+      hint: 'remove it, or use a token without --units, --machines and --project',
     }
   }
-  const sharing = findSharingProblem(limits, unit)
-  if (sharing !== undefined) return sharing
-  const { priority } = defaultPlacementRules
-  if (rules.priority <= priority) return undefined
+  if (row.who !== 'project' || limits.project !== undefined) return undefined
   return {
-    message: `${name}: with Priority=${rules.priority} it could displace other units`,
-    hint: `write at most ${priority}, which is the default`,
+    message: `${setting} is for projects, but your permissions are limited to ${limitsText(limits)}`,
+    hint: 'remove it, use a token without --units and --machines, or deploy a project with a token that has --project',
   }
 }
 
-/** The patterns of unit names apply to groups and networks as they do to volumes. */
-function findSharingProblem(
+function findValueProblem(
   limits: TokenLimits,
-  { name, rules: { group }, networks, blobs }: SubmittedUnit,
+  unit: UnitUses,
+  restriction: Restriction,
+  why: string,
 ): LimitProblem | undefined {
-  if (blobs.length > 0 && limits.project === undefined) {
-    const hint = 'use an image of a registry, and no mount of type blob'
-    return { message: `${name}: a blob may hold the files of other units`, hint }
-  }
-  const network = networks.find((each) => !coversResourceName(limits, each))
-  const shared =
-    group !== undefined && !coversGroup(limits, group)
-      ? `the group ${group}`
-      : network && `the network ${network}`
-  if (shared === undefined) return undefined
-  return {
-    message: `${name}: ${shared} may be shared with other units`,
-    hint: ownNamesHint(limits),
+  switch (restriction.kind) {
+    case 'unit':
+    case 'volume':
+    case 'network':
+    case 'group':
+    case 'project': {
+      const { covers, describe } = ownership[restriction.kind]
+      const other = restriction.namesIn(unit).find((each) => !covers(limits, each))
+      if (other === undefined) return undefined
+      return { message: describe(other, why), hint: ownNamesHint(limits) }
+    }
+    case 'read-only-blobs':
+      return findBlobProblem(limits, unit)
+    case 'default-priority': {
+      const { priority } = defaultPlacementRules
+      if (unit.rules.priority <= priority) return undefined
+      return {
+        message: `with Priority=${unit.rules.priority} it could displace other units`,
+        hint: `write at most ${priority}, which is the default`,
+      }
+    }
+    // The leader creates the instances of a job, and does not compare their ports with those of others.
+    case 'no-ports-in-jobs':
+      if (!unit.isJob || unit.hostPorts.length + unit.servicePorts.length === 0) return undefined
+      return { message: 'a job of a limited token may publish no port', hint: 'remove the port' }
+    case 'records':
+      return undefined
+    default:
+      return assertNever(restriction)
   }
 }
+
+interface Ownership {
+  readonly covers: (limits: TokenLimits, name: string) => boolean
+  readonly describe: (name: string, why: string) => string
+}
+
+/** The patterns of unit names apply to groups and networks as they do to volumes. */
+const ownership: Record<Extract<Restriction, { namesIn: unknown }>['kind'], Ownership> = {
+  unit: {
+    covers: (limits, name) => coversUnitPattern(limits, name),
+    describe: (name, why) => `the setting that names ${name} affects other units: ${why}`,
+  },
+  volume: {
+    covers: (limits, name) => coversResourceName(limits, name),
+    describe: (name) => `the volume ${name} may hold the data of other units`,
+  },
+  network: {
+    covers: (limits, name) => coversResourceName(limits, name),
+    describe: (name) => `the network ${name} may be shared with other units`,
+  },
+  group: {
+    covers: (limits, name) => coversGroup(limits, name),
+    describe: (name) => `the group ${name} may be shared with other units`,
+  },
+  project: {
+    covers: (limits, name) => name === limits.project,
+    describe: (name) => `you have no access to the project ${name}`,
+  },
+}
+
+/** The units of a machine share one copy of each blob. */
+function findBlobProblem(limits: TokenLimits, { blobAccess }: UnitUses): LimitProblem | undefined {
+  if (blobAccess !== 'none' && limits.project === undefined) {
+    return {
+      message: 'a blob may hold the files of other units',
+      hint: 'use an image of a registry, and no mount of type blob',
+    }
+  }
+  if (blobAccess !== 'write') return undefined
+  return {
+    message: 'other projects may use the same uploaded files, so you may only read them',
+    hint: 'add ":ro" to the mount, or use a volume',
+  }
+}
+
+/** The names and patterns of the other units that a unit affects. */
+export const namedUnitsOf = (unit: UnitUses): readonly string[] =>
+  settingRows
+    .flatMap(({ only = [] }) => only)
+    .flatMap((restriction) => (restriction.kind === 'unit' ? restriction.namesIn(unit) : []))
 
 /** Compose names a group after the project, or after one of its services. */
 const coversGroup = (limits: TokenLimits, group: string): boolean =>

@@ -199,6 +199,7 @@ function readSpec(
     pullPolicy: run.pullPolicy,
     containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
     links: run.links,
+    ...(mayPublishPorts(run) && { mayPublishPorts: true }),
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...readVolumePolicy(options, needs, settings.placement.global, diagnostics.error),
@@ -208,6 +209,9 @@ function readSpec(
     steps,
   }
 }
+
+const mayPublishPorts = ({ flags }: RunLine): boolean =>
+  flags === undefined || flags.includes('publish') || flags.includes('publish-all')
 
 const imagesOf = (steps: ContainerUnitSpec['steps'], resolver: Resolver): string[] =>
   steps.flatMap(({ action }) =>

@@ -107,6 +107,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
   const stop = stopRule(unit, container.StopTimeout && container.StopTimeout * 1000)
   return {
     ...{ kind: 'ready', container, preStart, postStart, pullPolicy, secrets, blobMounts },
+    flags: result.run.flags ?? [],
     stop: preStop.hooks.length > 0 ? { ...stop, preStop } : stop,
     pulls: pullsBeforeStart(unit, resolver),
     sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),

@@ -127,7 +127,7 @@ const none = (): readonly Use[] => []
 /**
  * Placeholder values that no real machine has. If one appears in a setting, that setting depends on the machine.
  */
-const anyMachine = {
+export const anyMachine = {
   machineId: machineId('0f'.repeat(16)),
   hostname: 'any-host-name',
   address: '192.0.2.254',
@@ -313,16 +313,16 @@ export const isPrivilegedUnit = (spec: ContainerUnitSpec): boolean =>
   spec.environmentFiles.length > 0 || privilegedSettings({ spec, options: [] }).length > 0
 
 /**
- * The names of the volumes that a unit uses, including names that depend on the machine. Units that name the
- * same volume share its data. Empty if the unit cannot be checked: it then counts as privileged anyway.
+ * The request that the engine would get, with the values of `anyMachine`. For a template, that of any instance.
+ * Undefined if it is known only on a machine, or only for some instances.
  */
-export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
-  if (spec.kind === 'template') {
-    const instance = anyInstance(spec, options)
-    return instance === undefined ? [] : namedVolumes(instance)
-  }
-  const result = engineRequest(spec, new FileReadRecorder())
-  return result.kind === 'ready' ? volumesOf(result.container) : []
+export function requestOnAnyMachine({
+  spec,
+  options,
+}: ParsedFile): Extract<ExpansionResult, { readonly kind: 'ready' }> | undefined {
+  const instance = spec.kind === 'template' ? anyInstance(spec, options)?.spec : spec
+  const result = instance && engineRequest(instance, new FileReadRecorder())
+  return result?.kind === 'ready' ? result : undefined
 }
 
 /** The named volumes of a container, of any driver. */
@@ -332,12 +332,6 @@ export function volumesOf({ HostConfig }: ContainerSpec): readonly string[] {
     ...Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => !source.startsWith('/')),
     ...Mounts.flatMap(({ Type, Source }) => (Type === 'volume' && Source ? Source : [])),
   ]
-}
-
-/** Whether the container can write to a blob. The units of a machine share one copy of each blob. */
-export function writesToBlob({ spec }: ParsedFile): boolean {
-  const result = engineRequest(spec, new FileReadRecorder())
-  return result.kind === 'ready' && result.blobMounts.some(({ isReadOnly }) => !isReadOnly)
 }
 
 /** The mount points in a unit's container. Empty for a unit that cannot be checked. */

@@ -264,6 +264,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs
+  /** Absent if the container publishes no port on any machine. `hostPortsOf` finds the ports. */
+  readonly mayPublishPorts?: true
   /** The values of `SharedPaths=` and `DisposablePaths=`. Absent if there are none. */
   readonly untiedPaths?: readonly string[]
   /** Set if the name of a volume contains `%m` or `%H`. `needs` leaves such volumes out. */
@@ -326,6 +328,8 @@ export type ExpansionResult =
   | {
       readonly kind: 'ready'
       readonly container: ContainerSpec
+      /** The long names of the flags of `docker run` from which `container` was made. */
+      readonly flags: readonly string[]
       readonly stop: StopRule
       readonly preStart: readonly Hook[]
       readonly postStart: readonly Hook[]

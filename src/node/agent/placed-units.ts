@@ -289,12 +289,12 @@ function hostUnitParser(name: UnitName, file: string): () => HostUnitSpec | unde
   }
 }
 
-const dependencyRules = ({ dependencies }: UnitSpec) => ({
-  after: dependencies.after,
-  requires: dependencies.requires,
-  bindsTo: dependencies.bindsTo,
-  before: dependencies.before,
-  mayBeAbsent: dependencies.systemServices,
+const dependencyRules = (spec: UnitSpec) => ({
+  after: spec.dependencies.after,
+  requires: spec.dependencies.requires,
+  bindsTo: spec.dependencies.bindsTo,
+  before: spec.dependencies.before,
+  mayBeAbsent: spec.dependencies.systemServices,
 })
 
 /**

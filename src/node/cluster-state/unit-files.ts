@@ -5,6 +5,7 @@
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/network/overlay.ts'
+import type { PortRange } from '../../base/network/port-ranges.ts'
 import { hostPathsVolumeOf, type Needs, noNeeds } from '../../base/units/resources.ts'
 import { type PlacementRules } from '../../base/units/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
@@ -13,6 +14,7 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { parseUnitName, unitTypeOf } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
+import { hostPortsOf } from '../../core/units/limits/uses.ts'
 import { hasStartHooks } from '../../core/units/hooks.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
@@ -36,6 +38,12 @@ export interface UnitFile {
   /** The images that decide the unit's architectures, because its file does not. Absent instead of empty. */
   readonly imagesToCheck?: readonly string[]
   readonly needs: Needs
+  /** See `hostPortsOf`. Absent instead of empty. */
+  readonly hostPorts?: readonly PortRange[]
+  /** See `ContainerUnitSpec.links`. Absent instead of empty. */
+  readonly links?: readonly string[]
+  /** See `ContainerUnitSpec.project`. */
+  readonly project?: string
   /** See `ContainerUnitSpec.hasPerMachineVolume`. */
   readonly hasPerMachineVolume?: true
   readonly volumePolicy?: ContainerUnitSpec['volumePolicy']
@@ -139,7 +147,7 @@ function isIndependentOfName(name: string, text: string): boolean {
   return template !== undefined && !text.includes(template)
 }
 
-function toUnitFile(parsed: ParseResult): UnitFile {
+export function toUnitFile(parsed: ParseResult): UnitFile {
   const noUses = {
     image: '',
     registries: [],
@@ -149,18 +157,23 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     rollout: noRollout,
   }
   if (!parsed.ok) return { description: '', isGlobal: false, ...noUses, rules: undefined }
+  const hostPorts = hostPortsOf(parsed.spec)
+  const ports = hostPorts.length > 0 && { hostPorts }
   if (parsed.spec.runsAs === 'host') {
     const { description, needs, placement: rules } = parsed.spec
     const rollout = { ...noRollout, isGlobal: rules.global }
-    return { description, isGlobal: rules.global, ...noUses, needs, rules, rollout }
+    return { description, isGlobal: rules.global, ...noUses, needs, ...ports, rules, rollout }
   }
   const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
-  const { overlay, forwardedPorts, update, registries, volumePolicy } = parsed.spec
+  const { overlay, forwardedPorts, update, registries, volumePolicy, links, project } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   const imagesToCheck = placement.architectures ? [] : registryImagesOf(parsed.spec)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
     ...{ image, registries, needs, secrets, blobs },
+    ...ports,
+    ...(links.length > 0 && { links }),
+    ...(project !== undefined && { project }),
     ...(imagesToCheck.length > 0 && { imagesToCheck }),
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(volumePolicy && { volumePolicy }),

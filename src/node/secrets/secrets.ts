@@ -15,6 +15,7 @@ import { placements, secrets } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas/trust.ts'
 import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
+import { readProjectOfUnit } from '../cluster-state/unit-owner.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listAll } from '../cluster-state/follow.ts'
 import {
@@ -37,8 +38,7 @@ export interface SecretChange {
   /** Undefined keeps the current value. */
   readonly value: Uint8Array | undefined
   /**
-   * Patterns of the units that may use the secret. Undefined keeps the current patterns; for a new secret, it allows
-   * every unit.
+   * The allowlist: see `parseAllowlistEntry`. Undefined keeps the current one; for a new secret, it allows every unit.
    */
   readonly units: readonly string[] | undefined
   /** The Compose project that owns the secret. If omitted, the secret no longer belongs to any project. */
@@ -141,11 +141,17 @@ export async function openSecret(
   const unitRecord = await readUnit(store, unit, { machine: machineId })
   const record = (await readLocalRecord(store, secrets, name))?.value
   const parsed = unitRecord && parseContainerUnit(unit, unitRecord.value.file)
+  const spec = parsed?.ok === true ? parsed.spec : undefined
   const refusal = checkMachineMayReadSecret({
     unit,
+    project: await readProjectOfUnit(store, {
+      name: unit,
+      job: spec?.job?.job,
+      project: spec?.project,
+    }),
     name,
     isPlaced: grantsAccess(placement?.value),
-    unitSecrets: parsed?.ok === true ? parsed.spec.secrets : [],
+    unitSecrets: spec?.secrets ?? [],
     record,
   })
   if (refusal !== undefined) throw refusal

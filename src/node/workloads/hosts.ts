@@ -3,7 +3,7 @@
  * them (`node/leader/proxy.ts`). Also keeps the proxy's ports and those of other units apart.
  */
 import { JangadaError } from '../../base/errors.ts'
-import { portKey } from '../../base/network/overlay.ts'
+import { type PortRange, rangeOfPort, shadowingPorts } from '../../base/network/port-ranges.ts'
 import { type HostOwner, isOwnedBy, isProxyUnit } from '../../base/network/proxy.ts'
 import { nameInProject } from '../../base/units/projects.ts'
 import { serviceOf } from '../../base/units/services.ts'
@@ -18,24 +18,29 @@ import { readLocalRecord, type StoreContext, unchanged } from '../cluster-state/
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
 import { allowsUnit } from '../../core/trust/token-limits.ts'
 import type { Permissions } from './permissions.ts'
-import { isOnAllAddresses } from '../../base/units/resources.ts'
+import { hostPortsOf } from '../../core/units/limits/uses.ts'
+import type { UnitSpec } from '../../core/units/types.ts'
 
 /** Each proxy reads all routes and certificates again after any change. */
 export const hostsMax = 1000
 
 type Caller = Pick<Permissions, 'limits'>
-type File = Pick<UnitFile, 'needs'> & { readonly overlay?: UnitFile['overlay'] | undefined }
 
 export type HostClaims = Pick<Transaction, 'compare' | 'then'>
 
-/** The port of the proxy that the file publishes too, on all addresses of a machine or as a service port. */
-function sharedPortOf({ overlay, needs }: File, settings: ClusterSettingsRecord | undefined) {
-  const onMachine = needs.ports.filter(isOnAllAddresses)
-  const published = [...(overlay?.ports.map(portKey) ?? []), ...onMachine.map(({ port }) => port)]
+/** The port of the proxy that is among `hostPorts` or is a service port. */
+function sharedPortOf(
+  hostPorts: readonly PortRange[],
+  overlay: UnitFile['overlay'],
+  settings: ClusterSettingsRecord | undefined,
+): number | undefined {
+  const ranges = [...hostPorts, ...(overlay?.ports ?? []).map(rangeOfPort)]
   return Object.values(proxySettingsOf(settings).ports).find((port) =>
-    published.includes(`${port}/tcp`),
+    ranges.some(({ protocol, first, last }) => protocol === 'tcp' && first <= port && port <= last),
   )
 }
+
+const overlayOf = (file: UnitSpec) => (file.runsAs === 'container' ? file.overlay : undefined)
 
 const otherPortsHint = 'give the proxy other ports: jangada cluster set proxy-ports=8080,8443'
 
@@ -59,12 +64,12 @@ const describeOwner = ({ limits }: Caller, { service, project }: HostOwner): str
 export async function claimHosts(
   context: StoreContext,
   permissions: Caller,
-  files: readonly (HostOwner & { readonly file: File })[],
+  files: readonly (HostOwner & { readonly file: UnitSpec })[],
 ): Promise<HostClaims> {
   const { store } = context
   const wanted = new Map<string, HostRecord>()
   for (const { file, ...owner } of files)
-    for (const { host } of file.overlay?.hosts ?? []) wanted.set(host, { v: 1, host, ...owner })
+    for (const { host } of overlayOf(file)?.hosts ?? []) wanted.set(host, { v: 1, host, ...owner })
   const compare: Compare[] = []
   const added: HostRecord[] = []
   for (const [host, record] of wanted) {
@@ -77,12 +82,15 @@ export async function claimHosts(
     compare.push(unchanged(hosts.key(host), found))
   }
   const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
-  const publisher = files.find(
-    ({ service, file }) => !isProxyUnit(service) && sharedPortOf(file, settings),
-  )
+  const portOf = (file: UnitSpec): number | undefined => {
+    const ports = hostPortsOf(file)
+    const counted = permissions.limits === undefined ? shadowingPorts(ports, false) : ports
+    return sharedPortOf(counted, overlayOf(file), settings)
+  }
+  const publisher = files.find(({ service, file }) => !isProxyUnit(service) && portOf(file))
   const all = (publisher ?? added[0]) ? await listRecords(store, hosts, 'local') : []
   if (publisher && (wanted.size > 0 || all.some(({ value }) => !isOwnedBy(value, publisher)))) {
-    const reason = `the cluster's proxy needs port ${sharedPortOf(publisher.file, settings)} for host names`
+    const reason = `the cluster's proxy needs port ${portOf(publisher.file)} for host names`
     const hint = `use x-hosts or ServiceHost= in place of the port, choose another port, or ${otherPortsHint}`
     throw conflictError(publisher, reason, hint)
   }
@@ -104,7 +112,9 @@ export async function requireProxyPortsFree(
   claimant?: HostOwner,
 ): Promise<void> {
   for (const unit of (await readClusterWithFiles(context)).units.values()) {
-    const port = sharedPortOf(unitFileOf(unit), settings)
+    const { hostPorts = [], overlay } = unitFileOf(unit)
+    const counted = shadowingPorts(hostPorts, unit.isUnprivileged === true)
+    const port = sharedPortOf(counted, overlay, settings)
     if (port === undefined || unit.name.includes('@.') || isProxyUnit(unit.name)) continue
     const service = serviceOf(unit.name)
     const record = (await readLocalRecord(context.store, services, service))?.value

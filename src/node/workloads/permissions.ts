@@ -18,13 +18,11 @@ import {
   type TokenLimits,
 } from '../../core/trust/token-limits.ts'
 import { parseUnitName } from '../../core/units/names.ts'
+import { usesOfContainer, usesOfHostUnit } from '../../core/units/limits/uses.ts'
 import {
-  namedNetworks,
-  namedVolumes,
   type ParsedFile,
   type PrivilegedSetting,
   privilegedSettings,
-  writesToBlob,
 } from '../../core/units/privileged-settings.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import type { HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
@@ -74,6 +72,12 @@ export const restorePermissions = (stored: CallerPermissions): Permissions => ({
 const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', message, { hint, details })
 
+export const cannotCheckError = (fileName: string): JangadaError =>
+  forbiddenError({
+    message: `${fileName} depends on its instance or its machine in a way that cannot be checked against your limits`,
+    hint: 'write ports, host names, addresses and the image without %i and without the variables of files and jobs',
+  })
+
 export const reservedNameError = (name: string): JangadaError =>
   forbiddenError({
     message: `the name ${name} is reserved for the cluster's proxy`,
@@ -121,10 +125,11 @@ export const hasJobAccess = (
 
 /**
  * If this node cannot read a unit's file, the unit might run on any machine. So a token with machine limits does not
- * cover the unit.
+ * cover the unit. The instance of a job belongs to no service, whatever its name is.
  */
 function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
   if (!allowsUnit(limits, record.name)) return false
+  if (limits.project !== undefined) return unitFileOf(record).job === undefined
   if (limits.machines === undefined) return true
   const { rules } = unitFileOf(record)
   return rules !== undefined && staysOnMachines(limits, rules)
@@ -175,9 +180,7 @@ function requireMaySubmitHostUnit(
       hint: 'make the unit a container, or use a token that may: jangada token add --scope deploy --host-units',
     })
   }
-  const { name, placement: rules, dependencies } = spec
-  const unit = { name, rules, before: dependencies.before, volumes: [], networks: [], blobs: [] }
-  const problem = permissions.limits && findLimitProblem(permissions.limits, unit)
+  const problem = permissions.limits && findLimitProblem(permissions.limits, usesOfHostUnit(spec))
   if (problem !== undefined) throw forbiddenError(problem)
 }
 
@@ -192,7 +195,6 @@ function requireMaySubmitContainer(
   parsed: ParsedFile,
   fileName: string,
 ): void {
-  const { spec } = parsed
   const [first, ...more] = permissions.isPrivileged ? [] : privilegedSettings(parsed)
   if (first !== undefined) {
     const others = more.length === 0 ? '' : ` (and ${more.length} more)`
@@ -201,30 +203,9 @@ function requireMaySubmitContainer(
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
   if (permissions.limits === undefined) return
-  if (spec.blobs.length > 0 && permissions.limits.project !== undefined && writesToBlob(parsed)) {
-    throw forbiddenError({
-      message: `${fileName}: other projects may use the same uploaded files, so you may only read them`,
-      hint: 'add ":ro" to the mount, or use a volume',
-    })
-  }
-  const concernsAllMachines =
-    spec.overlay !== undefined || spec.forwardedPorts.length > 0 || spec.orderScope === 'cluster'
-  // For a project, `requireNoClash` protects the ports of others.
-  if (concernsAllMachines && permissions.limits.project === undefined) {
-    throw forbiddenError({
-      message: `${fileName}: OverlayNetwork=, ForwardPorts= and OrderScope=cluster concern all machines, but your permissions are limited`,
-      hint: 'use a token without --units and --machines, or deploy a project with a token that has --project',
-    })
-  }
-  const problem = findLimitProblem(permissions.limits, {
-    name: spec.name,
-    rules: spec.placement,
-    before: spec.dependencies.before,
-    dependsOn: permissions.limits.project ? spec.startConditions.map(({ unit }) => unit) : [],
-    volumes: namedVolumes(parsed),
-    networks: [...namedNetworks(parsed), ...(spec.overlay?.networks ?? []).map(({ name }) => name)],
-    blobs: spec.blobs,
-  })
+  const uses = usesOfContainer(parsed)
+  if (uses === undefined) throw cannotCheckError(fileName)
+  const problem = findLimitProblem(permissions.limits, uses)
   if (problem !== undefined) throw forbiddenError(problem)
 }
 

@@ -1,6 +1,7 @@
 import t from 'tap'
 import { globMatches } from '../../../src/base/text/glob.ts'
 import { defaultPlacementRules } from '../../../src/base/units/placement-rules.ts'
+import type { UnitUses } from '../../../src/core/units/limits/uses.ts'
 import { SeededRandom } from '../../support/random.ts'
 import {
   coversMachine,
@@ -11,13 +12,38 @@ import {
   permissionsText,
 } from '../../../src/core/trust/token-limits.ts'
 
-const unit = (changes: object = {}) => ({
+const unit = (changes: object = {}): UnitUses => ({
   name: 'a.service',
+  keys: [],
+  flags: [],
   rules: { ...defaultPlacementRules, ...changes },
   before: [],
+  awaited: [],
+  pathsOf: [],
+  projects: [],
   volumes: [],
   networks: [],
-  blobs: [],
+  containerName: undefined,
+  blobAccess: 'none',
+  hostPorts: [],
+  servicePorts: [],
+  isJob: false,
+})
+
+t.test('a limited token may use no key or flag that has no row in the table', async (t) => {
+  for (const limits of [{ units: ['*'] }, { project: 'a', units: ['a.service'] }]) {
+    const problemOf = (uses: Partial<UnitUses>) => findLimitProblem(limits, { ...unit(), ...uses })
+    t.equal(problemOf({ keys: ['X-Fleet.Spread'], flags: ['env'] }), undefined)
+    t.match(problemOf({ keys: ['X-Fleet.Novel'] }), { message: /Novel=/ })
+    t.match(problemOf({ flags: ['novel'] }), { message: /--novel/ })
+  }
+})
+
+t.test('a limited token may follow only its own units', async (t) => {
+  const problemOf = (other: string) =>
+    findLimitProblem({ units: ['a.service', 'a-*'] }, unit({ machineOf: [other] }))
+  t.equal(problemOf('a-db.service'), undefined)
+  t.match(problemOf('b-db.service'), { message: /b-db.service/ })
 })
 
 t.test('a pattern without a trailing wildcard gets the .service suffix', async (t) => {
@@ -76,7 +102,7 @@ t.test(
     t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
     t.match(problemOf('b'), /the group b may be shared with other units/)
     t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may be shared/)
-    t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
+    t.match(problemOf('a', { blobAccess: 'read' }), /a blob may hold the files of other units/)
     t.ok(
       findLimitProblem({ machines: {} }, unit({ group: 'a' })),
       'a token without unit patterns may use no group',

@@ -80,6 +80,7 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
   const file = { '/etc/environment': 'COREOS_PRIVATE_IPV4=10.0.0.4\nTAG=1.36\n' }
   t.same(expandContainer(spec, file), {
     kind: 'ready',
+    flags: ['rm', 'name', 'publish'],
     stop: { before: [], signal: undefined, graceMs: 3000 },
     preStart: [],
     postStart: [],

@@ -17,7 +17,6 @@ import { expandContainer } from './helpers.ts'
 const needsNoEffect: Readonly<Record<string, string>> = {
   'Unit.Documentation': 'for readers of the file',
   'X-Fleet.RunAs': 'it only keeps the file from becoming a host unit',
-  'X-Compose.Project': 'for readers of the file',
   'X-Compose.Service': 'for readers of the file',
   'Install.WantedBy': 'for systemctl enable, as in fleet',
   'Install.RequiredBy': 'for systemctl enable, as in fleet',
@@ -69,7 +68,8 @@ function effectsOf(result: ContainerParseResult): string {
     const known = Object.entries(value).filter(([key]) => key === (field ?? key) && isNamed(key))
     return [path, Object.fromEntries(known)]
   })
-  const container = spec.kind === 'template' ? undefined : expandContainer(spec)
+  // The list of the flags' names would change with every flag.
+  const container = spec.kind === 'template' ? undefined : { ...expandContainer(spec), flags: [] }
   return JSON.stringify({ fields, container, warnings: warnings.map(({ reason }) => reason) })
 }
 

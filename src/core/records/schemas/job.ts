@@ -100,6 +100,8 @@ export const jobSchema = Type.Object({
   round: count,
   /** The schedule that has created the job. */
   schedule: Type.Optional(text),
+  /** The project of that schedule. */
+  project: Type.Optional(text),
 })
 export type JobRecord = Type.Static<typeof jobSchema>
 

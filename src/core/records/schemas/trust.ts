@@ -203,7 +203,7 @@ export const secretSchema = Type.Object({
   changedMs: timeMs,
   /** Grows with each change that restarts units, and is part of their hashes. It is not derived from the value. */
   restartVersion: Type.Optional(timeMs),
-  /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
+  /** Patterns of the units that may use the secret, as in `tokenSchema`, or `project/NAME`. If absent, all may. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */
   project: Type.Optional(text),

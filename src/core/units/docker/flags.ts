@@ -392,8 +392,10 @@ export const dockerFlags: readonly DockerFlag[] = [
 /** Flags that Docker does not have. */
 const podmanFlags: readonly DockerFlag[] = [valueFlag('secret', set.setSecret)]
 
+export const allFlags: readonly DockerFlag[] = [...dockerFlags, ...podmanFlags]
+
 const flagsByLongName = new Map(
-  [...dockerFlags, ...podmanFlags].flatMap((flag) =>
+  allFlags.flatMap((flag) =>
     [flag.name, ...(flag.aliases ?? [])].map((name) => [name, flag] as const),
   ),
 )

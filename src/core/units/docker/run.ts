@@ -32,6 +32,8 @@ export interface RunLine {
   readonly image: string | undefined
   /** The image's registry. Undefined while it depends on the machine. */
   readonly registry: string | undefined
+  /** The long names of the flags. Undefined if the machine decides where the flags end. */
+  readonly flags: readonly string[] | undefined
   /** The value of `--name`. Only the unit's own kill, rm and stop lines use it. */
   readonly name: string | undefined
   readonly pullPolicy: PullPolicy
@@ -93,6 +95,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     container: undefined,
     image: undefined,
     registry: rest?.[0] === undefined ? undefined : knownRegistryOf(withoutMarks(rest[0])),
+    flags: rest && [...reader.flags],
     name: draft.name,
     pullPolicy: draft.pullPolicy,
     architecture: draft.architecture,
@@ -160,6 +163,7 @@ export function imageProblems(image: string | undefined): readonly string[] {
 /** Reads flags as Docker's command does: up to the first word that is not a flag. */
 class FlagReader {
   readonly draft: Draft = newDraft()
+  readonly flags = new Set<string>()
   readonly reasons: string[] = []
   readonly errorsIfNew: string[] = []
   readonly unsafeEmptyVariables: string[] = []
@@ -275,6 +279,7 @@ class FlagReader {
   }
 
   #applyFlag(flag: DockerFlag, written: string, given: string | undefined): boolean {
+    this.flags.add(flag.name)
     let value = given ?? 'true'
     if (given === undefined && flag.takes === 'value') {
       this.#at += 1

@@ -4,7 +4,7 @@ import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas/trust.ts'
-import { parseUnitPattern } from '../../../core/trust/token-limits.ts'
+import { parseAllowlistEntry } from '../../../core/trust/secret-access.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -39,8 +39,8 @@ const secretSchema = Type.Object({
       minItems: 1,
       maxItems: 64,
       description:
-        'Patterns of the units that may use the secret, as for tokens. If absent, an existing ' +
-        'secret keeps its patterns, and a new secret is available to all units.',
+        'Patterns of the units that may use the secret, as for tokens, or `project/NAME`. ' +
+        'If absent, an existing secret keeps its patterns, and a new secret is available to all units.',
     }),
   ),
   restart: Type.Optional(
@@ -147,9 +147,12 @@ function requireSecretName(name: string): void {
 }
 
 function patternOf(text: string): string {
-  const pattern = parseUnitPattern(text)
+  const pattern = parseAllowlistEntry(text)
   if (pattern !== undefined) return pattern
-  throw badRequest(`"${text}" is not a pattern of unit names`, "write a name, or 'web-*'")
+  throw badRequest(
+    `"${text}" is not a pattern of unit names`,
+    "write a name, 'web-*' or project/NAME",
+  )
 }
 
 /** The value never appears in an error. */

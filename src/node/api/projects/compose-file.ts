@@ -129,6 +129,11 @@ async function deployFile(
   }
   const result = await context.readComposeFile({ ...file, options }, signal)
   const plan = requirePlan(result)
+  if (permissions.limits !== undefined && result.limitProblem !== undefined) {
+    throw new JangadaError('JGD_FORBIDDEN', problemText(result.limitProblem), {
+      hint: 'remove the key, or use a token without --project',
+    })
+  }
   const machines = machineResolver(plan, current.machines)
   const drafts = plan.services.map((service) => specOf(plan, service))
   const choice = { declared: result.declared, removesOrphans: removeOrphans }

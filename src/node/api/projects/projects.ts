@@ -12,6 +12,7 @@ import {
 } from '../../../base/units/projects.ts'
 import { members, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
+import { projectEntry } from '../../../core/trust/secret-access.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitTogether } from '../../cluster-state/batches.ts'
 import { commitAndAwaitApplied, type StoreContext } from '../../cluster-state/record-access.ts'
@@ -453,7 +454,7 @@ export async function storeSecrets(
       if (found === undefined && (await context.secretMatches({ name: each, value }))) found = each
     const chosen = found ?? `${prefix}${toHex(context.entropy.bytes(6))}`
     if (found === undefined || isBeingRemoved)
-      await saveSecret(context, chosen, { value, units: [`${project}-*`], project })
+      await saveSecret(context, chosen, { value, units: [projectEntry(project)], project })
     if (found === undefined) known.push(chosen)
     names.push(chosen)
   }

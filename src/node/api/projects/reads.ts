@@ -41,7 +41,7 @@ import type {
   ProjectsResponse,
   ProjectStatus,
 } from './response-schemas.ts'
-import { coversMachine, coversResourceName } from '../../../core/trust/token-limits.ts'
+import { coversMachine, coversVolume } from '../../../core/trust/token-limits.ts'
 import { readAvailability } from './availability.ts'
 
 /** A waiting request reads the status again after this time, or after `pauseFactor` times the duration of a read. */
@@ -278,10 +278,10 @@ export async function readInputs(
     const service = records.services.get(serviceOf(unit.name))
     return service?.kind === 'counted' && service.project !== name && service.desired !== 'removed'
   })
-  const volumes = records.volumes.map((volume) => volume.name)
+  const volumes = records.volumes.filter((volume) => !limits || coversVolume(limits, volume))
   return {
     ...{ number, services, autoscaled: await findAutoscaled(store, name, services), blobs },
-    volumes: limits ? volumes.filter((each) => coversResourceName(limits, each)) : volumes,
+    volumes: volumes.map((volume) => volume.name),
     otherNetworks: limits ? [] : networksOf(others),
     machines: machineRows(records).map(({ id, name: machineName, metadata, overlay }) => ({
       ...{ id, name: machineName, metadata: coversMachine(limits ?? {}, metadata) ? metadata : {} },

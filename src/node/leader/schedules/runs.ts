@@ -98,7 +98,7 @@ const refusalCodes = new Set(['JGD_CONFLICT', 'JGD_TOO_MANY', 'JGD_STORE_FULL'])
 
 async function decideRun(
   context: RunContext,
-  { name, settings, spec, permissions }: ScheduleRecord,
+  { name, settings, spec, permissions, project }: ScheduleRecord,
   scheduledMs: number,
 ): Promise<Decision<ScheduledRun>> {
   const withoutJob = (outcome: 'skipped' | 'failed', reason: string): Decision<ScheduledRun> => {
@@ -115,7 +115,7 @@ async function decideRun(
   if (overlap !== undefined) return withoutJob('skipped', overlap)
   try {
     const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
-    const start = await decideStart(context, job)
+    const start = await decideStart(context, { ...job, ...(project && { project }) })
     // The leader's own writes bypass the store's quota. Check the quota here, as if a user had started the job.
     const transaction = { compare: start.compare, then: start.then, otherwise: [] }
     context.store.gate.check({ kind: 'transaction', transaction })

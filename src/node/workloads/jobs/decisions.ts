@@ -3,13 +3,20 @@
  * each row of a table of parameters. The caller checks the sender's permissions.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../../base/units/jobs.ts'
+import {
+  instanceName,
+  jobExistsError,
+  jobLimits,
+  type JobRow,
+  templateOfJob,
+} from '../../../base/units/jobs.ts'
 import { startingStatus } from '../../../core/jobs/progress.ts'
 import { findColumnsProblem, rowCount } from '../../../core/jobs/table.ts'
 import type { EventKindIn } from '../../../core/records/event-kinds.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../../core/records/schemas/job.ts'
-import { jobAttempts, jobs, jobStatuses, units } from '../../../core/records/keyspace.ts'
+import { jobAttempts, jobs, jobStatuses, services, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
+import type { Compare } from '../../../core/store/types.ts'
 import { instanceFile } from '../../../core/units/sections/job-instance.ts'
 import { type EventWriter, putEvent } from '../../cluster-state/events.ts'
 import { listAll } from '../../cluster-state/follow.ts'
@@ -77,10 +84,11 @@ export function requireValidTable(spec: JobSpec): void {
  */
 export async function decideStart(
   context: DecisionContext,
-  fields: Pick<JobRecord, 'name' | 'spec' | 'permissions' | 'schedule'>,
+  fields: Pick<JobRecord, 'name' | 'spec' | 'permissions' | 'schedule' | 'project'>,
 ): Promise<Decision<JobAndStatus>> {
   const { name } = fields
   await requireFreeName(context.store, name)
+  const noService = await requireNoService(context.store, name)
   const nowMs = context.clock.wallMs()
   const job: JobRecord = { v: 1, ...fields, createdMs: nowMs, desired: 'running', round: 1 }
   const status = startingStatus(job, nowMs)
@@ -88,13 +96,22 @@ export async function decideStart(
   const by = job.schedule === undefined ? '' : ` by the schedule ${job.schedule}`
   return {
     value: { job, status },
-    compare: [unchanged(jobs.key(name), undefined)],
+    compare: [unchanged(jobs.key(name), undefined), noService],
     then: [
       jobs.put(job, name),
       jobStatuses.put(status, name),
       eventAbout(context, name, 'started', `was started${by}${rows}`),
     ],
   }
+}
+
+/** A service of a project would take the job's instances for its replicas, even while it has none. Returns the guard. */
+async function requireNoService(store: RecordReader, name: string): Promise<Compare> {
+  const service = await readLocalRecord(store, services, templateOfJob(name))
+  if (service?.value.kind !== 'counted')
+    return unchanged(services.key(templateOfJob(name)), service)
+  const message = `a service of a project has the name ${name}, which the job needs for its instances`
+  throw new JangadaError('JGD_CONFLICT', message, { hint: 'choose another name with --name' })
 }
 
 async function requireFreeName(store: RecordReader, name: string): Promise<void> {

@@ -1,52 +1,39 @@
 /** Refuses a deployment whose ports or networks would silently conflict with another project. */
-import { firstUnitOf, serviceNameOf } from '../../../base/units/projects.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { portKey } from '../../../base/network/overlay.ts'
-import { projects } from '../../../core/records/keyspace.ts'
-import { createdNetworks } from '../../../core/units/docker/network-create.ts'
-import { parseContainerUnit } from '../../../core/units/container-unit.ts'
-import type { ContainerUnitSpec } from '../../../core/units/types.ts'
-import { TimeSlices } from '../../../ports/time-slices.ts'
-import { listRecords } from '../../cluster-state/follow.ts'
-import type { StoreContext } from '../../cluster-state/record-access.ts'
-import { type ServiceFile, versionsOf } from './service-files.ts'
-import { readSpecs } from './project-state.ts'
-import { replicaNames, serviceOf } from '../../../base/units/services.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
-import { type UnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { Permissions } from '../permissions.ts'
+import {
+  type PortRange,
+  PortSet,
+  rangeOfPort,
+  shadowingPorts,
+} from '../../../base/network/port-ranges.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
-import { namedNetworks } from '../../../core/units/privileged-settings.ts'
-import { isOnAllAddresses } from '../../../base/units/resources.ts'
+import { describeName, mayBeEqual } from '../../../core/trust/neighbours.ts'
+import { createdNetworks } from '../../../core/units/docker/network-create.ts'
+import { hostPortsOf } from '../../../core/units/limits/uses.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import type { StoreContext } from '../../cluster-state/record-access.ts'
+import type { Permissions } from '../permissions.ts'
+import { readClaims, requireNothingTaken } from './limits.ts'
+import type { ProjectState } from './project-state.ts'
+import { type OtherProject, readOtherProjects, type ServiceFile } from './service-files.ts'
 
 interface UsedPortsAndNetworks {
-  /** The service ports, which every machine forwards to a service's containers. In the format of `portKey`. */
-  readonly ports: readonly string[]
-  /**
-   * The ports that Docker publishes on all addresses of a machine. On that machine, they would shadow a service port
-   * with the same number.
-   */
-  readonly machinePorts: readonly string[]
+  /** Every machine forwards these to a service's containers. */
+  readonly servicePorts: readonly PortRange[]
+  /** On their machine, these would shadow a service port with the same number. */
+  readonly machinePorts: readonly PortRange[]
   readonly overlayNetworks: readonly string[]
   /** The bridge networks that other projects may use too. */
   readonly sharedBridges: readonly string[]
-  /** The names of all volumes and networks. */
-  readonly names: readonly string[]
 }
 
-function portsAndNetworksOf(spec: ContainerUnitSpec | undefined): UsedPortsAndNetworks {
-  const { overlay, needs, steps = [] } = spec ?? {}
-  const overlayNetworks = overlay?.networks.map((each) => each.name) ?? []
-  const bridges = createdNetworks({ steps })
+function portsAndNetworksOf({ spec }: ServiceFile, isUnprivileged = false): UsedPortsAndNetworks {
+  const { ports = [], networks = [] } = spec.overlay ?? {}
+  const bridges = createdNetworks(spec)
   return {
-    names: [
-      ...overlayNetworks,
-      ...bridges.map(({ network }) => network.Name),
-      ...(needs?.volumes ?? []),
-    ],
-    ports: overlay?.ports.map(portKey) ?? [],
-    machinePorts: needs?.ports.filter(isOnAllAddresses).map(({ port }) => port) ?? [],
-    overlayNetworks,
+    servicePorts: ports.map(rangeOfPort),
+    machinePorts: shadowingPorts(hostPortsOf(spec), isUnprivileged),
+    overlayNetworks: networks.map(({ name }) => name),
     sharedBridges: bridges.flatMap((each) => (each.acceptsExisting ? each.network.Name : [])),
   }
 }
@@ -54,92 +41,86 @@ function portsAndNetworksOf(spec: ContainerUnitSpec | undefined): UsedPortsAndNe
 /**
  * Rejects with JGD_CONFLICT if two projects publish the same port and at least one uses it as a service port. Also
  * rejects if one project uses a shared network as a bridge, and the other uses it in the overlay (the network that
- * spans machines), or if both derive the same name: `shop_eu_data` in the projects `shop` and `shop_eu`.
+ * spans machines), and like `requireOwnNames`. For a limited caller, also rejects like `requireNothingTaken`.
  */
 export async function requireNoClash(
   context: StoreContext & { readonly permissions: Permissions },
   project: string,
+  current: ProjectState,
   files: readonly ServiceFile[],
 ): Promise<void> {
-  const { store, clock, permissions } = context
-  if (permissions.limits !== undefined) await requireNothingTaken(context, project, files)
-  const claims = files.map(({ spec }) => portsAndNetworksOf(spec))
-  const own = (key: keyof UsedPortsAndNetworks): ReadonlySet<string> =>
-    new Set(claims.flatMap((each) => each[key]))
-  const [ports, overlayNetworks, bridges] = [
-    own('ports'),
-    own('overlayNetworks'),
-    own('sharedBridges'),
-  ]
-  const machinePorts = own('machinePorts')
-  const names = own('names').union(new Set(files.flatMap(namedNetworks)))
-  if (names.size + machinePorts.size === 0) return
+  const { clock, permissions } = context
+  // `claimHosts` checks the ports of the proxy.
+  if (project === proxyProject) return
+  const others = await readOtherProjects(context, project)
+  if (permissions.limits !== undefined)
+    await requireNothingTaken(context, { project, current, files, others })
   const slices = new TimeSlices(clock)
-  for (const { value: other } of await listRecords(store, projects, 'local')) {
-    // `claimHosts` checks the ports of the proxy.
-    if (other.name === project || [project, other.name].includes(proxyProject)) continue
+  const parts: UsedPortsAndNetworks[] = []
+  for (const file of files) {
+    parts.push(portsAndNetworksOf(file))
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  const servicePorts = new PortSet(parts.flatMap((each) => each.servicePorts))
+  const ports = new PortSet(parts.flatMap((each) => [...each.servicePorts, ...each.machinePorts]))
+  const overlayNetworks = new Set(parts.flatMap((each) => each.overlayNetworks))
+  const bridges = new Set(parts.flatMap((each) => each.sharedBridges))
+  for (const other of others.filter(({ name }) => name !== proxyProject)) {
     const owner = permissions.limits === undefined ? `the project ${other.name}` : 'another project'
-    const specs = await readSpecs(store, other.name, other.history.at(-1)?.services ?? [])
-    for (const service of specs.flatMap(versionsOf)) {
-      const parsed = parseContainerUnit(firstUnitOf(other.name, service), service.file)
-      const theirs = portsAndNetworksOf(parsed.ok ? parsed.spec : undefined)
+    for (const file of other.files) {
+      const theirs = portsAndNetworksOf(file, file.isUnprivileged)
       const port =
-        theirs.ports.find((each) => ports.has(each) || machinePorts.has(each)) ??
-        theirs.machinePorts.find((each) => ports.has(each))
-      if (port !== undefined) {
-        const message = `${owner} already publishes ${port}, and a port of a spread project belongs to all machines`
-        const hint = 'choose another port, or run both projects with --no-spread'
-        throw new JangadaError('JGD_CONFLICT', message, { hint })
-      }
+        ports.findCommon(theirs.servicePorts) ?? servicePorts.findCommon(theirs.machinePorts)
+      if (port !== undefined) throw portError(owner, port)
       const spread = theirs.overlayNetworks.find((each) => bridges.has(each))
       const network = spread ?? theirs.sharedBridges.find((each) => overlayNetworks.has(each))
       if (network !== undefined) throw networkError(owner, network, spread !== undefined)
-      const name = theirs.names.find(
-        (each) => names.has(each) && [project, other.name].every((it) => each.startsWith(`${it}_`)),
-      )
-      if (name !== undefined) throw takenError(owner, `a volume or network named ${name}`)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
+    await requireOwnNames(context, { name: project, files }, other, owner)
   }
 }
 
-/** A limited caller may not share a port or a group with any other unit, because that could take it from the unit. */
-async function requireNothingTaken(
+/**
+ * Rejects with JGD_CONFLICT if both projects derive the same name: `shop_eu_data` in the projects `shop` and `shop_eu`.
+ * Also rejects if an unprivileged token has given the other project a group or a container name that this one needs.
+ */
+async function requireOwnNames(
   context: StoreContext,
-  project: string,
-  files: readonly ServiceFile[],
+  project: { readonly name: string; readonly files: readonly ServiceFile[] },
+  other: OtherProject,
+  owner: string,
 ): Promise<void> {
-  const records = await readClusterWithFiles(context)
-  const taken = new Set(
-    records.units.values().flatMap((unit) => {
-      const service = records.services.get(serviceOf(unit.name))
-      const file = unitFileOf(unit)
-      return service?.kind === 'counted' && service.project === project
-        ? []
-        : claimsOf(file, file.rules)
-    }),
-  )
-  const slices = new TimeSlices(context.clock)
-  for (const { service } of files) {
-    // A specifier can give each instance another port.
-    for (const unit of replicaNames(serviceNameOf(project, service), service.replicas || 1)) {
-      const parsed = parseContainerUnit(unit, service.file)
-      const claims = parsed.ok ? claimsOf(parsed.spec, parsed.spec.placement) : []
-      const claim = claims.find((each) => taken.has(each))
-      if (claim !== undefined) throw takenError('another unit', claim)
-      if (slices.isSliceOver) await slices.yieldToEventLoop()
-    }
+  const [shorter = '', longer = ''] = [project.name, other.name].toSorted()
+  if (longer.startsWith(`${shorter}_`)) {
+    const [own, theirs] = [await readClaims(context, project), await readClaims(context, other)]
+    const names = [...new Set([...theirs.volumes, ...theirs.networks])]
+    const name = [...new Set([...own.volumes, ...own.networks])].find((each) =>
+      names.some(
+        (it) => mayBeEqual(each, it) && [each, it].some((n) => n.startsWith(`${longer}_`)),
+      ),
+    )
+    if (name !== undefined)
+      throw takenError(owner, `a volume or network named ${describeName(name)}`)
+  }
+  if (!longer.startsWith(`${shorter}-`)) return
+  const files = other.files.filter(({ isUnprivileged }) => isUnprivileged)
+  const { groups, containerNames } = await readClaims(context, { name: other.name, files })
+  for (const { spec } of project.files) {
+    const { group } = spec.placement
+    if (group !== undefined && groups.some((each) => mayBeEqual(each, group)))
+      throw takenError(owner, `the group ${group}`)
+    const link = spec.links.find((name) => containerNames.some((each) => mayBeEqual(each, name)))
+    if (link !== undefined) throw takenError(owner, `a container named ${link}`)
   }
 }
 
-const claimsOf = (
-  { overlay, needs }: Pick<UnitFile, 'needs'> & { readonly overlay?: UnitFile['overlay'] },
-  rules: UnitFile['rules'],
-): readonly string[] => [
-  ...(overlay?.ports ?? []).map((port) => `the port ${portKey(port)}`),
-  ...needs.ports.map(({ port }) => `the port ${port}`),
-  ...(rules?.group === undefined ? [] : [`the group ${rules.group}`]),
-]
+const portError = (owner: string, port: string): JangadaError =>
+  new JangadaError(
+    'JGD_CONFLICT',
+    `${owner} already publishes ${port}, and a port of a spread project belongs to all machines`,
+    { hint: 'choose another port, or run both projects with --no-spread' },
+  )
 
 const takenError = (owner: string, what: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', `${owner} already has ${what}`, { hint: 'choose another one' })

@@ -12,10 +12,12 @@ import {
   requireUnitCount,
   serviceNameOf,
 } from '../../../base/units/projects.ts'
+import { isScheduledJobName } from '../../../base/units/schedules.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
 import { withFittingTexts } from '../../../core/compose/texts.ts'
 import {
+  jobs,
   projects,
   revisions,
   services,
@@ -136,7 +138,7 @@ export async function decideDeployment(
     deployment.canary === undefined
       ? parsed
       : await parseServiceFiles(context.clock, project, specs)
-  const claims = await checkAgainstOthers(context, project, files)
+  const claims = await checkAgainstOthers(context, project, current, files)
   const deployed = withFittingTexts(specs.map((spec) => toDeployed(context, current, spec)))
   const decisions: ServiceDecision[] = []
   for (const [at, each] of deployed.entries())
@@ -205,13 +207,14 @@ async function scheduleWrites(
 async function checkAgainstOthers(
   context: ProjectContext,
   project: string,
+  current: ProjectState,
   files: readonly ServiceFile[],
 ) {
   if (project === proxyProject && !context.permissions.mayDeployProxy)
     throw reservedNameError(project)
   const owned = files.map(({ spec }) => ({ service: serviceOf(spec.name), project, file: spec }))
   const claims = await claimHosts(context, context.permissions, owned)
-  await requireNoClash(context, project, files)
+  await requireNoClash(context, project, current, files)
   return claims
 }
 
@@ -414,12 +417,24 @@ async function isReady(
   return replicas === 'global' || status.counts.wanted === replicas
 }
 
-/** Rejects with JGD_UNIT_EXISTS if another project, a template or a unit has the name of the service. */
+/** The name that a job would have if its instances were the units of this service. */
+const stemOfService = (service: string): string => service.replace(/@?\.service$/, '')
+
+/**
+ * Rejects with JGD_UNIT_EXISTS if another project, a template, a unit or a job has the name of the service, or if a
+ * schedule may give it to a job.
+ */
 async function requireFreeName(
   { store }: StoreContext,
   project: string,
   service: string,
 ): Promise<void> {
+  const stem = stemOfService(service)
+  if (isScheduledJobName(stem) || (await readLocalRecord(store, jobs, stem)) !== undefined) {
+    throw new JangadaError('JGD_UNIT_EXISTS', `the name ${stem} is reserved for a job`, {
+      hint: 'rename the service, or remove that job',
+    })
+  }
   const { items } = await listAll(store, rangeOfService(service), 'local', { keysOnly: true })
   const unit = items
     .map(({ key }) => units.partsOf(key)[0])
@@ -454,6 +469,7 @@ export async function checkUnits(
       text,
       fileName: unit,
       record: { submitter },
+      project: record.project,
     })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
@@ -637,6 +653,9 @@ function combine(
     ...writes.flatMap((each) => each.compare),
     unchanged(projects.key(project), current.stored),
     ...decisions.map(({ key, found }) => unchanged(services.key(key), found)),
+    ...decisions.flatMap(({ key, found, record }) =>
+      record && !found ? unchanged(jobs.key(stemOfService(key)), undefined) : [],
+    ),
   ]
   const fault = faultOfTransaction({ compare, then, otherwise: [] })
   if (fault === undefined) return { value, compare, then }

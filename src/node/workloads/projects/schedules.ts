@@ -83,6 +83,8 @@ async function scheduleOf(
     throw new JangadaError('JGD_CONFLICT', `the schedule ${name} does not belong to the project`, {
       hint: `rename the service, or run "jangada job schedule rm ${name}"`,
     })
+  if (before === undefined && context.permissions.limits !== undefined)
+    await requireNoRunsOfOthers(context, project, name)
   const settings = withScheduleDefaults(schedule)
   const job = scheduledJobName(name, await requireNextRun(settings, context.clock.wallMs()))
   const { attempts = jobDefaults.attempts, timeoutMs } = schedule
@@ -101,8 +103,17 @@ async function scheduleOf(
     ...(secrets.length > 0 && { secrets: [...secrets] }),
   }
   requireInstanceAllowed(permissions, parsed)
-  await requireSecretAccess(context, context.permissions, parsed.spec)
+  await requireSecretAccess(context, context.permissions, { ...parsed.spec, project })
   return { name, project, settings, spec, permissions }
+}
+
+/** A schedule shows, replaces and deletes the jobs that an earlier schedule of its name has left. */
+async function requireNoRunsOfOthers(context: Context, project: string, name: string) {
+  const all = await listRecords(timeSlicedReader(context), jobs, 'local')
+  if (!all.some(({ value }) => value.schedule === name && value.project !== project)) return
+  throw new JangadaError('JGD_CONFLICT', `the jobs of ${name} do not belong to the project`, {
+    hint: 'rename the service, or have these jobs removed',
+  })
 }
 
 /** Pauses, resumes or removes the schedules of these services. Their running jobs continue. */
@@ -133,9 +144,7 @@ export async function removeScheduledJobs(
 ): Promise<void> {
   const names = services.map(({ name }) => scheduleOfService(project, name))
   for (const { value } of await listRecords(timeSlicedReader(context), jobs, 'local')) {
-    if (!names.includes(value.schedule ?? '')) continue
-    const found = await readSchedule(context.store, value.schedule ?? '')
-    if (found?.schedule.value.project !== project) continue
+    if (value.project !== project || !names.includes(value.schedule ?? '')) continue
     await commitAndAwaitApplied(context.store, async () =>
       decideRemove(context, await findJob(context.store, value.name)),
     ).catch((error: unknown) => {

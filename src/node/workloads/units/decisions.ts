@@ -159,6 +159,8 @@ export interface UnitFileSource {
    * caller that originally submitted it, and is undefined if that caller had all permissions.
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
+  /** Set if the file belongs to a service of this project. */
+  readonly project?: string
   /** Set if the file comes from the service's history. */
   readonly restores?: Restoration | undefined
   /** Set if the caller has chosen the revision of `text`. */
@@ -243,9 +245,10 @@ export async function checkFile(
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
-    await requireSecretAccess(context, permissions, spec)
+    const unit = { ...spec, project: source.project ?? spec.project }
+    await requireSecretAccess(context, permissions, unit)
     if (submitter !== undefined)
-      await requireSecretAccess(context, restorePermissions(submitter), spec)
+      await requireSecretAccess(context, restorePermissions(submitter), unit)
   }
   const mayRunOnHost =
     permissions.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
@@ -499,14 +502,14 @@ export function refuseInactiveHostUnit(record: UnitRecord): void {
 export async function requireSecretAccess(
   { store }: StoreContext,
   { limits }: Permissions,
-  { name: unit, secrets: names }: Pick<ContainerUnitSpec, 'name' | 'secrets'>,
+  unit: Pick<ContainerUnitSpec, 'name' | 'project' | 'secrets'>,
 ): Promise<void> {
-  for (const name of names) {
+  for (const name of unit.secrets) {
     const record = (await readLocalRecord(store, secrets, name))?.value
     const refusal =
       limits === undefined
         ? record && checkUnitMayUseSecret(unit, record)
-        : checkLimitedTokenMayUseSecret(limits, unit, name, record)
+        : checkLimitedTokenMayUseSecret(limits, unit.name, name, record)
     if (refusal !== undefined) throw refusal
   }
 }

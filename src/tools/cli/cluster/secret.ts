@@ -126,10 +126,11 @@ const allow = defineCommand({
         type: 'string',
         array: true,
         demandOption: true,
-        describe: 'Names of units, or patterns',
+        describe: 'Names of units, patterns, or project/NAME',
       })
       .example([
         ["$0 secret allow db-password 'api-*' worker.service", ''],
+        ['$0 secret allow db-password project/shop', 'The units and the token of a project'],
         ["$0 secret allow db-password '*'", 'Every unit'],
       ])
       .epilogue('Running units are not affected until they start again.'),

@@ -3828,7 +3828,7 @@ export interface SetSecretRequest {
   /** How `value` is encoded. The default is `utf8`. */
   encoding?: 'utf8' | 'base64'
   /**
-   * Patterns of the units that may use the secret, as for tokens. If absent, an existing secret keeps its patterns, and a new secret is available to all units.
+   * Patterns of the units that may use the secret, as for tokens, or `project/NAME`. If absent, an existing secret keeps its patterns, and a new secret is available to all units.
    * @maxItems 64
    * @minItems 1
    */

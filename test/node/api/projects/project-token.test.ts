@@ -1,38 +1,16 @@
 /** A token for one project deploys it, and reaches nothing else. */
 import t, { type Test } from 'tap'
-import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { networkMembers, volumes } from '../../../../src/core/records/keyspace.ts'
-import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
-import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { ids, machine, makeNode, type Node, placement, putUnitState, unitFile } from '../fixture.ts'
-import { startRollouts } from '../rollouts.ts'
+import { deploy, emptyCluster, service, spread, storeSecret } from './two-projects.ts'
 
-type Client = Pick<Node, 'ask'>
-
-const spread = (flags: string, ...lines: readonly string[]): string =>
-  unitFile(`${flags} busybox true`, `[X-Fleet]\nOrderScope=cluster\n${lines.join('\n')}\n`)
-const service = (name: string, file: string, replicas = 1): ServiceSpec => ({
-  name,
-  file,
-  replicas,
-  ports: [],
-})
-const deploy = ({ ask }: Client, project: string, services: readonly ServiceSpec[], basedOn = 0) =>
-  ask('PUT', `/v1/projects/${project}`, { services, basedOn, start: [] })
-const storeSecret = async ({ ask }: Client, project: string): Promise<string> => {
-  const secrets = [{ name: 'key', value: toBase64(utf8('x')) }]
-  return (await ask('POST', `/v1/projects/${project}/secrets`, { secrets })).value.names[0]
-}
 const addToken = (node: Node, more: object) =>
   node.ask('POST', '/v1/tokens', { role: 'deploy', ttlMs: 60_000, ...more })
 
 /** The names of both other projects begin like those of `shop`. */
 async function setUp(t: Test) {
-  const node = startRollouts(
-    t,
-    await makeNode({ blobs: { ...memoryBlobs(), exists: async () => true } }),
-  )
-  node.store.put(machine(ids.n1, 'n1'))
+  const { node, ci } = await emptyCluster(t)
   const admin = spread(
     '-v shop-admin_data:/d',
     'OverlayNetwork=shop-admin_default:web',
@@ -46,10 +24,7 @@ async function setUp(t: Test) {
   await node.ask('PUT', '/v1/units/shop-ssh.service', {
     file: spread('-p 2222:22', 'ForwardPorts=true'),
   })
-  const bearer: string = (await addToken(node, { project: 'shop' })).value.token
-  const ask: Client['ask'] = (method, path, body) =>
-    node.ask(method, path, body, { listener: 'tls', bearer })
-  return { node, ci: { ask } }
+  return { node, ci }
 }
 
 const own = 'OverlayNetwork=shop_default:web'
@@ -67,7 +42,7 @@ t.test('a token for a project deploys, reads, rolls back and removes it', async 
   for (const revision of [0, 1]) {
     const web = service('web', spread(`${flags} -e A=${revision}`, ...lines), 2)
     const worker = service('worker', spread('', 'DependsOn=shop-web@.service:started'))
-    t.match(await deploy(ci, 'shop', [web, worker], revision), {
+    t.match(await deploy(ci, 'shop', [web, worker]), {
       status: 200,
       value: { number: revision + 1 },
     })
@@ -78,6 +53,19 @@ t.test('a token for a project deploys, reads, rolls back and removes it', async 
   t.equal((await ci.ask('DELETE', '/v1/projects/shop')).status, 200)
   t.equal((await node.ask('GET', '/v1/projects')).value.projects.length, 2)
 })
+
+t.test(
+  'it keeps what an administrator has deployed, and its names when a neighbour comes',
+  async (t) => {
+    const { node, ci } = await setUp(t)
+    const agent = service('agent', spread('-v /etc:/d'), 2)
+    const db = (flags: string) => service('db', spread(`${flags} -v shop_db_data:/d`))
+    await deploy(node, 'shop', [agent, db('')])
+    await deploy(node, 'shop_db', [service('web', spread(''))])
+    t.equal((await deploy(ci, 'shop', [{ ...agent, replicas: 1 }, db('-e A=1')])).status, 200)
+    t.equal((await deploy(ci, 'shop', [agent, db('-e A=1')])).status, 403)
+  },
+)
 
 t.test('it can take a free host name, and does not learn who has another', async (t) => {
   const { node, ci } = await setUp(t)
@@ -100,7 +88,7 @@ t.test('it cannot use what belongs to others', async (t) => {
       yield utf8('files')
     })(),
   )
-  await node.ask('PUT', '/v1/secrets/key', { value: 'x', units: ['shop-admin-*'] })
+  await node.ask('PUT', '/v1/secrets/key', { value: 'x', allowed: ['shop-*'] })
   for (const [file, message] of [
     [spread('', 'OverlayNetwork=shop-admin_default'), /network shop-admin_default may be shared/],
     [
@@ -119,7 +107,10 @@ t.test('it cannot use what belongs to others', async (t) => {
     [spread('', 'Group=blog'), /group blog may be shared/],
     [spread('', 'Conflicts=shop-*'), /affects other units/],
     [spread('', own, 'ServicePort=8002:80'), /^another unit already has the port 8002/],
-    [spread('', own, 'ServicePort=800%i:80'), /the port 8002/],
+    [spread('', own, 'ServicePort=800%i:80'), /cannot be checked/],
+    [spread('', 'MachineOf=shop-admin-web@1.service'), /affects other units/],
+    [spread('-p 8002-8003:80'), /the port 8002/],
+    [spread('-p ${COREOS_PRIVATE_IPV4}:8002:80'), /the port 8002/],
     [spread('', own, 'ServicePort=2222:80'), /the port 2222/],
     [spread('-p 10.0.0.1:8002:80'), /the port 8002/],
     [spread(`--secret ${await storeSecret(node, 'shop-admin')}`), /may not use the secret/],
@@ -127,11 +118,7 @@ t.test('it cannot use what belongs to others', async (t) => {
     [spread(`--mount type=blob,source=${digest},target=/d`), /may only read them/],
     [spread('-v /etc:/d'), /may not submit privileged/],
   ] as const)
-    t.match(
-      (await deploy(ci, 'shop', [service('admin-x', file, 2)])).value.error,
-      { message },
-      file,
-    )
+    t.match((await deploy(ci, 'shop', [service('x', file, 2)])).value.error, { message }, file)
   t.match((await deploy(ci, 'shop', [service('admin-web', unitFile())])).value.error, {
     code: 'JGD_UNIT_EXISTS',
   })

@@ -300,7 +300,8 @@ t.test('a limited token cannot use a network or group of a project', async (t) =
 t.test('a secret is kept while a retained revision or another unit uses it', async (t) => {
   const node = startRollouts(t, await makeNode())
   const [own, shared] = [await storeSecret(node, 'one'), await storeSecret(node, 'two')]
-  await node.ask('PUT', '/v1/units/shop-backup.service', { file: withSecret(shared) })
+  const file = `${withSecret(shared)}[X-Compose]\nProject=shop\n`
+  await node.ask('PUT', '/v1/units/shop-backup.service', { file })
   await deploy(node, 0, [service('web', withSecret(own))])
   for (let n = 1; n < 5; n += 1) await deploy(node, n, [service(`web${n}`)])
   t.same(await secretNames(node), [own, shared].toSorted())
