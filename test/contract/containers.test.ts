@@ -6,6 +6,7 @@ import t, { type Test } from 'tap'
 import type { ContainerSpec } from '../../src/base/units/container-spec.ts'
 import { SeededRandom } from '../support/random.ts'
 import { socketServer } from '../../src/platform/http/cluster-socket.ts'
+import { dockerArchives } from '../../src/platform/docker/archives.ts'
 import { DockerConnection } from '../../src/platform/docker/connection.ts'
 import { dockerContainers } from '../../src/platform/docker/docker.ts'
 import { engineSocket } from '../../rack/host/engine.ts'
@@ -14,9 +15,11 @@ import { until } from '../../rack/until.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 import { SimulatedEngine } from '../sim/ports/engine/engine.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
+import { rackRegistry, serveImages } from '../support/rack-registry.ts'
 import { containersContract } from './containers.ts'
+import { imageStoreContract } from './image-store.ts'
 
-t.setTimeout(120_000)
+t.setTimeout(240_000)
 /** A long timeout for a busy engine: unlike the agent, the contract tests do not retry requests. */
 const readTimeoutMs = 60_000
 
@@ -33,6 +36,23 @@ await t.test('the simulated engine', (t) => {
     makeImage: async (reference) => void engine.imageStore.add(reference),
   })
 })
+
+for (const kind of ['classic', 'containerd'] as const) {
+  await t.test(`the simulated ${kind} image store`, (t) => {
+    const random = new SeededRandom(1)
+    const time = new SimulatedTime(random.fork())
+    const engine = new SimulatedEngine({ time, random })
+    engine.imageStore.kind = kind
+    return imageStoreContract(t, {
+      kind,
+      engine,
+      archives: engine.imageStore.archives(new SimulatedClock(time, random.fork())),
+      run: (promise) => time.runUntilSettled(promise, 3_600_000),
+      tag: 'team/app:latest',
+      publish: async () => engine.publish('team/app:latest'),
+    })
+  })
+}
 
 let imageCount = 0
 
@@ -78,6 +98,20 @@ async function execsDetached(t: Test, socketPath: string): Promise<void> {
     (await allLines(output)).map(({ text }) => text),
     ['b 1234 /dev/shm'],
   )
+  await engine.remove(id)
+}
+
+async function limitsOpenFiles(t: Test, socketPath: string, root: string): Promise<void> {
+  const engine = dockerContainers({ socketPath, root, readTimeoutMs })
+  const id = await engine.create('limited', {
+    Image: 'busybox:jangada',
+    Cmd: ['sh', '-c', 'ulimit -Hn'],
+  })
+  const { HostConfig } = await new Docker({ socketPath }).getContainer(id).inspect()
+  await engine.start(id)
+  const output = engine.logs(id, { tail: 1, follow: true }, new AbortController().signal)
+  const hard = Number((await allLines(output))[0]?.text)
+  t.same(HostConfig.Ulimits, [{ Name: 'nofile', Soft: Math.min(65_536, hard), Hard: hard }])
   await engine.remove(id)
 }
 
@@ -143,11 +177,26 @@ await t.test('a real Docker engine', async (t) => {
       },
     })
   })
+  await t.test('has an image store like the simulated one', async (t) => {
+    const driver = JSON.stringify((await docker.info()).DriverStatus)
+    let version = 0
+    await imageStoreContract(t, {
+      kind: driver.includes('io.containerd.snapshotter') ? 'containerd' : 'classic',
+      engine,
+      archives: dockerArchives(new DockerConnection({ socketPath })),
+      run: (promise) => promise,
+      tag: `${rackRegistry}/whole/app:latest`,
+      publish: () => serveImages(rack, 'n1', (version += 1)),
+    })
+  })
   await t.test('creates a symlink in a container, and reports its ports', (t) =>
     linksSocket(t, socketPath),
   )
   await t.test('starts a detached command, without input or output', (t) =>
     execsDetached(t, socketPath),
+  )
+  await t.test('gives a container its limit of open files', (t) =>
+    limitsOpenFiles(t, socketPath, root),
   )
   await t.test('limits the output of a container unless logging is configured', (t) =>
     limitsOutput(t, socketPath, root),

@@ -1,9 +1,12 @@
 /**
- * A small image registry for real engines: `node registry.ts PORT`, started on a machine of a test cluster. Engines use
- * plain HTTP for a registry at 127.0.0.1.
+ * A small image registry for real engines: `node registry.ts PORT [VERSION]`, started on a machine of a test cluster.
+ * Engines use plain HTTP for a registry at 127.0.0.1.
  *
  * It serves a busybox image under any name. The prefix of the name sets how the layers are sent: `whole/…`
- * sends complete layers; `stalled/…` stops in the middle of each layer and keeps the connection open.
+ * sends complete layers; `stalled/…` stops in the middle of each layer and keeps the connection open. Images
+ * named `based/…` share their first layer.
+ *
+ * Registries with the same VERSION serve the same images. Each image has its version in the file `/version`.
  */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -14,6 +17,8 @@ import { pack } from 'tar-stream'
 const manifestType = 'application/vnd.docker.distribution.manifest.v2+json'
 /** Exceeds an engine's three download slots, so one pull of a stalled image occupies all of them. */
 const stalledLayerCount = 4
+
+const [port, version = '1'] = process.argv.slice(2)
 
 interface Blob {
   readonly bytes: Buffer
@@ -35,7 +40,7 @@ function store(bytes: Buffer, stalls: boolean): { readonly size: number; readonl
 async function tarOf(files: Readonly<Record<string, Uint8Array>>): Promise<Buffer> {
   const archive = pack()
   for (const [name, bytes] of Object.entries(files)) {
-    archive.entry({ name, mode: 0o755 }, Buffer.from(bytes))
+    archive.entry({ name, mode: 0o755, mtime: new Date(0) }, Buffer.from(bytes))
   }
   archive.finalize()
   const parts: Uint8Array[] = []
@@ -49,9 +54,10 @@ async function makeImage(name: string): Promise<Buffer> {
   // Each image has its own layers, because an engine does not pull a layer that it already has.
   const markers = Array.from({ length: stalls ? stalledLayerCount : 1 }, (_, at) => `${name} ${at}`)
   const tars = await Promise.all(
-    markers.map((marker) =>
+    [...(name.startsWith('based/') ? ['base'] : []), ...markers].map((marker) =>
       tarOf({
         marker: Buffer.from(marker),
+        version: Buffer.from(version),
         'bin/busybox': busybox,
         'bin/sh': busybox,
         'bin/sleep': busybox,
@@ -119,4 +125,4 @@ const server = createServer((request, response) => {
   })
 })
 
-server.listen(Number(process.argv[2]), '127.0.0.1')
+server.listen(Number(port), '127.0.0.1')

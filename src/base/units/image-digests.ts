@@ -19,7 +19,10 @@ const repositoryOf = (name: string): string => name.replace(/@.*/, '').replace(/
 export const digestName = ({ name, digest }: PinnedImage): string =>
   `${repositoryOf(name)}@${digest}`
 
-/** `docker load` drops the registry's digest, so a copy from another machine keeps it in this tag. */
+/**
+ * Keeps the registry's digest with a machine's copy of an image, where the engine would drop it: in `docker load`, and in
+ * containerd's image store when the image's own tag moves.
+ */
 export const copyTag = ({ name, digest }: PinnedImage): string =>
   `${repositoryOf(name)}:jangada-${digest.slice('sha256:'.length)}`
 

@@ -70,6 +70,8 @@ export class ActionRunner {
     this.#starts = new Starts({ ...options, isStoppingContainers: () => this.#unitsStopping > 0 })
   }
 
+  readonly pinOf: Starts['pinOf'] = (spec) => this.#starts.pinOf(spec)
+
   get bootId(): string {
     return this.#options.bootId
   }

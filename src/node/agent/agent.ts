@@ -498,6 +498,7 @@ export class Agent {
     return new ImageGc({
       ...this.#options,
       containers: withBlobImages(containers, blobs),
+      pinOf: (spec) => this.#actionRunner?.pinOf(spec) ?? spec.pinnedImage,
       onDiskMeasured: (disk) => this.#machineConditions.updateEngineDisk(disk),
       name: this.#options.facts.name,
       placedUnits: this.#placedUnits,

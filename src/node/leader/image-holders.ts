@@ -73,8 +73,12 @@ export class ImageHolders {
         holders.push({ ...image, machine })
     }
     const [newest] = holders.toSorted((a, b) => b.sinceMs - a.sinceMs)
-    return holders.flatMap(({ id, machine, digest }) =>
-      id === newest?.id ? { machine, id, ...(digest !== undefined && { digest }) } : [],
-    )
+    return holders
+      .filter((holder) => newest !== undefined && isSameImage(holder, newest))
+      .map(({ machine, id, digest }) => ({ machine, id, ...(digest !== undefined && { digest }) }))
   }
 }
+
+/** Docker's two image stores give one image different ids, and so does a copy in containerd's store. */
+const isSameImage = (a: HeldImage, b: HeldImage): boolean =>
+  a.id === b.id || (a.digest ?? a.id) === (b.digest ?? b.id)

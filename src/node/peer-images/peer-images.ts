@@ -31,8 +31,13 @@ import { copyTag, digestInName, digestName } from '../../base/units/image-digest
 import { registryDigest } from '../../core/records/fields.ts'
 import { readPinnedImage } from '../cluster-state/units.ts'
 
-/** The number of machines that are asked for an image in one round. */
-const sourcesMax = 3
+/** The number of machines that the leader names for an image. */
+const sourcesMax = 32
+/**
+ * A round ends when this many machines have failed to send an image, because each may have taken minutes. A machine that
+ * lacks the image or a part of it does not count.
+ */
+const failuresMax = 3
 /**
  * The maximum number of images that this machine sends at once. It is low, because the engine writes each archive to
  * its disk before it sends the first byte.
@@ -146,11 +151,15 @@ export class PeerImages {
     }
   }
 
-  /** The id of the image with this tag or `digestName` on this machine. */
+  /**
+   * The id of the image with this tag or `digestName` on this machine. containerd's image store may have both a pulled
+   * image and a copy of it. The copy comes first, because the engine can always save it.
+   */
   async #idOf(name: string): Promise<string | undefined> {
     const { images } = this.#options
-    const [id, digest] = [await images.imageId(name), digestInName(name)]
-    return id ?? (digest === undefined ? undefined : images.imageId(copyTag({ name, digest })))
+    const digest = digestInName(name)
+    const copy = digest === undefined ? undefined : await images.imageId(copyTag({ name, digest }))
+    return copy ?? images.imageId(name)
   }
 
   /**
@@ -172,6 +181,7 @@ export class PeerImages {
       const tries = [...names].flatMap((name) => sources.map((source) => ({ source, name })))
       for (const { source, name } of tries) {
         signal.throwIfAborted()
+        if (failed.size >= failuresMax) break
         if (failed.has(source)) continue
         try {
           await this.#copyFrom(source, name, options)
@@ -179,8 +189,10 @@ export class PeerImages {
           return true
         } catch (error) {
           errors.push(error)
-          // A source that has failed in another way would fail for the next name too.
-          if (!isJangadaError(error, 'JGD_NOT_FOUND')) failed.add(source)
+          if (isJangadaError(error, 'JGD_NOT_FOUND')) continue
+          // A source with an incomplete image may still have a complete copy under the next name.
+          if (isJangadaError(error, 'JGD_IMAGE_MISSING')) continue
+          failed.add(source)
         }
       }
       if (errors.length === 0) return false
@@ -295,11 +307,11 @@ export class PeerImages {
     readonly id: string
   }): AsyncGenerator<Uint8Array> {
     const { images, archives, clock } = this.#options
-    const pinnedId = name.includes('@') ? await this.#idOf(name) : undefined
-    const image = (await images.images()).find(
-      (each) => each.id === pinnedId || each.names.includes(name),
-    )
-    if (image?.id !== id)
+    // A digest names one image, whatever its id is here. A tag may have moved since this machine has reported the id.
+    const isByDigest = name.includes('@')
+    const wantedId = isByDigest ? await this.#idOf(name) : id
+    const image = (await images.images()).find((each) => each.id === wantedId)
+    if (image === undefined || !(isByDigest || image.names.includes(name)))
       throw new JangadaError(
         'JGD_NOT_FOUND',
         `the image ${name} is gone from this machine, or has changed`,
@@ -312,7 +324,7 @@ export class PeerImages {
     const end = new AbortController()
     const timer = clock.after(copyMsMax, () => end.abort())
     try {
-      yield* archives.save(id, end.signal)
+      yield* archives.save(image.id, end.signal)
     } finally {
       timer.cancel()
       end.abort()

@@ -9,6 +9,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
 import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './connection.ts'
+import { tagImage } from './images.ts'
 import { jsonLines } from './streams.ts'
 
 /** A line of the engine's response to a build or a load. */
@@ -38,14 +39,9 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
           throw new JangadaError('JGD_IMAGE_PULL', `cannot load ${name}: ${error}`)
         id ??= /^Loaded image ID: (\S+)/.exec(stream)?.[1]
       }
-      const loaded = id
-      if (loaded === undefined)
+      if (id === undefined)
         throw new JangadaError('JGD_IMAGE_PULL', `the archive of ${name} has no image`)
-      for (const each of new Set([alias, name])) {
-        const colon = each.lastIndexOf(':')
-        const parts = { repo: each.slice(0, colon), tag: each.slice(colon + 1) }
-        await connection.change((docker) => docker.getImage(loaded).tag(parts))
-      }
+      for (const each of new Set([alias, name])) await tagImage(connection, id, each)
     },
   }
 }
@@ -56,12 +52,14 @@ const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|
 const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
 const manifestName = 'manifest.json'
 const manifestBytesMax = 2 ** 20
+/** An image has at most 127 layers for each of its platforms. */
+const partsMax = 10_000
 
 /**
  * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
  * `deploy` token is allowed to upload an archive, and could use those names to replace the image of a privileged unit.
  * So this function repacks the archive with only the layers, the configuration and a manifest without names. Throws
- * JGD_IMAGE_PULL, and the errors of `archive`.
+ * as `ImageArchives.load` does, and the errors of `archive`.
  */
 export async function* withoutImageNames(
   archive: AsyncIterable<Uint8Array>,
@@ -69,8 +67,12 @@ export async function* withoutImageNames(
   const [input, output] = [extract(), pack()]
   const reading = pipeline(Readable.from(archive, { objectMode: false }), input)
   Promise.all([reading, copyImageParts(input, output)])
-    .then(([, manifest]) => {
-      output.entry({ name: manifestName }, manifestWithoutNames(manifest))
+    .then(([, { manifest, copied }]) => {
+      const image = imageOf(manifest)
+      const missing = partsOf(image).find((part) => !copied.has(part))
+      if (missing !== undefined)
+        throw new JangadaError('JGD_IMAGE_MISSING', `the archive of the image lacks ${missing}`)
+      output.entry({ name: manifestName }, JSON.stringify([image]))
       output.finalize()
     })
     .catch((error: unknown) => output.destroy(error as Error))
@@ -81,38 +83,52 @@ export async function* withoutImageNames(
   }
 }
 
-/** Resolves with the text of the manifest, which is not copied. */
-async function copyImageParts(input: ReturnType<typeof extract>, output: Pack): Promise<string> {
+/** Resolves with the paths of the copied parts, and with the text of the manifest, which is not copied. */
+async function copyImageParts(
+  input: ReturnType<typeof extract>,
+  output: Pack,
+): Promise<{ readonly manifest: string; readonly copied: ReadonlySet<string> }> {
   let manifest = ''
+  const copied = new Set<string>()
   for await (const entry of input) {
     const { name, type, size, linkname } = entry.header
     const isPart = imagePartPattern.test(name)
+    const isLink = type === 'symlink' && layerLinkPattern.test(linkname ?? '')
+    if (isPart && (type === 'file' || isLink)) copied.add(name)
+    if (copied.size > partsMax) throw notOneImageError()
     if (isPart && type === 'file') await pipeline(entry, output.entry({ name, size }))
     else if (name === manifestName && size <= manifestBytesMax)
       manifest = await text(Readable.from(entry))
     else {
-      if (isPart && type === 'symlink' && layerLinkPattern.test(linkname ?? '')) {
-        output.entry({ name, type, linkname }, '')
-      }
+      if (isPart && isLink) output.entry({ name, type, linkname }, '')
       entry.resume()
     }
   }
-  return manifest
+  return { manifest, copied }
 }
 
-function manifestWithoutNames(manifest: string): string {
+/** An entry of the manifest, without the names. Its fields are paths in the archive. */
+interface ArchivedImage {
+  readonly Config: string
+  readonly Layers: readonly string[] | null
+}
+
+const partsOf = ({ Config, Layers }: ArchivedImage): string[] => [Config, ...(Layers ?? [])]
+
+function imageOf(manifest: string): ArchivedImage {
   const isPart = (name: unknown): boolean => typeof name === 'string' && imagePartPattern.test(name)
   try {
-    const images = JSON.parse(manifest) as [{ Config: unknown; Layers: unknown[] | null }]
+    const images = JSON.parse(manifest) as [ArchivedImage]
     const [{ Config, Layers }] = images
-    if (images.length === 1 && [Config, ...(Layers ?? [])].every(isPart)) {
-      return JSON.stringify([{ Config, Layers }])
-    }
+    if (images.length === 1 && partsOf({ Config, Layers }).every(isPart)) return { Config, Layers }
   } catch {
     // The manifest is malformed.
   }
-  throw new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
+  throw notOneImageError()
 }
+
+const notOneImageError = (): JangadaError =>
+  new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
 
 /**
  * BuildKit normally talks back to its client over gRPC, for files and for registry logins. This function opens no such

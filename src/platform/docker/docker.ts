@@ -31,7 +31,7 @@ import {
 import type { TerminalSize } from '../../ports/terminal.ts'
 import { dockerAttach, dockerExec, dockerExecDetached } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
-import { DockerImages } from './images.ts'
+import { DockerImages, tagImage } from './images.ts'
 import { DockerLogs } from './logs.ts'
 import { jsonLines } from './streams.ts'
 import { ContainerUsageReader } from '../host/kernel-usage.ts'
@@ -446,6 +446,10 @@ class DockerEngine implements Containers {
 
   pull(reference: string, options: PullOptions): Promise<void> {
     return this.#images.pull(reference, options)
+  }
+
+  tagImage(id: string, name: string): Promise<void> {
+    return tagImage(this.#connection, id, name)
   }
 
   images(): Promise<readonly ImageFacts[]> {

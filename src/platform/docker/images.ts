@@ -217,6 +217,17 @@ export class DockerImages {
   }
 }
 
+/** Implements `Images.tagImage`. */
+export async function tagImage(
+  connection: DockerConnection,
+  id: string,
+  name: string,
+): Promise<void> {
+  const colon = name.lastIndexOf(':')
+  const parts = { repo: name.slice(0, colon), tag: name.slice(colon + 1) }
+  await connection.change((docker) => docker.getImage(id).tag(parts))
+}
+
 interface Distribution {
   readonly Descriptor: { readonly digest: string }
   readonly Platforms?: readonly { readonly os: string; readonly architecture: string }[] | null

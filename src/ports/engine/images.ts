@@ -12,6 +12,8 @@ export interface Images {
    * same image.
    */
   pull(reference: string, options: PullOptions): Promise<void>
+  /** Gives the image this `NAME:TAG`, and takes it from any other. Rejects with `JGD_NOT_FOUND` when the image is absent. */
+  tagImage(id: string, name: string): Promise<void>
   /** All images, except those that are only layers of other images. */
   images(): Promise<readonly ImageFacts[]>
   /**

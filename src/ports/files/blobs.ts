@@ -34,9 +34,12 @@ export interface ImageArchives {
     options: BuildOptions,
     signal: AbortSignal,
   ): AsyncGenerator<string, string>
-  /** The archive of `docker save`. */
+  /** The archive of `docker save`. With containerd's image store, it may lack parts of the image (moby/moby#49784). */
   save(id: string, signal: AbortSignal): AsyncIterable<Uint8Array>
-  /** Loads an archive that `save` has produced, and tags the image as `name` and as `alias`. */
+  /**
+   * Loads an archive that `save` has produced, and tags the image as `name` and as `alias`. Rejects with
+   * JGD_IMAGE_MISSING if the archive lacks a part of the image, and with JGD_IMAGE_PULL if it is invalid.
+   */
   load(
     archive: AsyncIterable<Uint8Array>,
     name: string,

@@ -38,6 +38,22 @@ t.test(
   },
 )
 
+t.test('machines with the same digest are sources, whatever ids their stores give', async (t) => {
+  const holders = new ImageHolders()
+  const [digest, older] = ['d', 'e'].map((digit) => `sha256:${digit.repeat(64)}`)
+  const receive = (machine: string, id: string, registryDigest: string, sinceMs: number) => {
+    const { kind, state } = running('app', id, sinceMs)
+    holders.receive(machine, [{ kind, state: { ...state, registryDigest } }], 0)
+  }
+  receive('classic', 'configuration', digest!, 2)
+  receive('containerd', digest!, digest!, 3)
+  receive('outdated', 'other', older!, 1)
+  for (const name of ['app:latest', `app@${digest}`]) {
+    const machines = holders.find(name, anyMachine, 0).map(({ machine }) => machine)
+    t.same(machines, ['classic', 'containerd'], name)
+  }
+})
+
 t.test('an image is forgotten after a while, or if its machine reports too many', async (t) => {
   const holders = new ImageHolders()
   const others = Array.from({ length: imagesPerMachineMax - 1 }, (_, at) =>

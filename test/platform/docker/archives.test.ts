@@ -54,6 +54,14 @@ t.test('an archive is refused unless it holds exactly one image', async (t) => {
   }
 })
 
+t.test('an archive that lacks a part of its image is refused', async (t) => {
+  const parts = [image.Config, ...image.Layers].map((name) => ({ name, text: 'content' }))
+  for (const missing of parts) {
+    const others = parts.filter((part) => part !== missing)
+    await t.rejects(filter(tarOf(...others, manifestOf(image))), { code: 'JGD_IMAGE_MISSING' })
+  }
+})
+
 t.test('an error from the source is propagated, even in the middle of a layer', async (t) => {
   const layer = { name: `${a}/layer.tar`, text: 'x'.repeat(5000) }
   const bytes = await buffer(tarOf(manifestOf(image), layer))

@@ -26,8 +26,10 @@ import type { NewEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { neededImages, type PlacedUnitsView, placementsKey } from './needed-images.ts'
+import { keepDigest, type PinnedImages } from './pinned-images.ts'
 import { PulledImageTracker } from './pulled-image-tracker.ts'
 import type { ContainerContext } from '../unit-container.ts'
+import { blobOfImage } from '../../../base/units/blobs.ts'
 import { copyTag } from '../../../base/units/image-digests.ts'
 
 /**
@@ -66,6 +68,7 @@ export interface ImageGcOptions {
   readonly log: Log
   readonly metrics: Metrics
   readonly placedUnits: PlacedUnitsView
+  readonly pinOf: PinnedImages['pinOf']
   /** No new check or removal begins after this signal aborts. */
   readonly signal: AbortSignal
   /**
@@ -130,9 +133,13 @@ export class ImageGc {
     }
   }
 
-  /** Like `Containers.pull`. Also remembers the pulled image. */
+  /** Like `Containers.pull`. Also remembers the pulled image, and keeps its digest. */
   readonly pull: Containers['pull'] = (reference, options) =>
-    this.#fetchAndRemember(reference, () => this.#options.containers.pull(reference, options))
+    this.#fetchAndRemember(reference, async () => {
+      const { containers } = this.#options
+      await containers.pull(reference, options)
+      if (blobOfImage(reference) === undefined) await keepDigest(containers, reference)
+    })
 
   /** Runs `fetch`, and records the fetched image as if it had been pulled. */
   async #fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {

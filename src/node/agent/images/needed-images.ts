@@ -3,6 +3,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import type { PlacedUnits } from '../placed-units.ts'
 import { type ContainerContext, resolveContainer } from '../unit-container.ts'
 import { copyTag, digestName } from '../../../base/units/image-digests.ts'
+import type { PinnedImages } from './pinned-images.ts'
 
 export type PlacedUnitsView = Pick<PlacedUnits, 'desired' | 'specOf'>
 
@@ -11,7 +12,7 @@ export type PlacedUnitsView = Pick<PlacedUnits, 'desired' | 'specOf'>
  * not been listed, or the file of a unit is still being read.
  */
 export async function neededImages(
-  context: Pick<ContainerContext, 'host' | 'machineId' | 'address'>,
+  context: Pick<ContainerContext, 'host' | 'machineId' | 'address'> & Pick<PinnedImages, 'pinOf'>,
   placedUnits: PlacedUnitsView,
 ): Promise<ReadonlySet<string> | undefined> {
   const references = new Set<string>()
@@ -24,8 +25,8 @@ export async function neededImages(
     try {
       const { container, pulls } = await resolveContainer(context, spec)
       references.add(container.Image)
-      if (spec.pinnedImage)
-        references.add(digestName(spec.pinnedImage)).add(copyTag(spec.pinnedImage))
+      const pin = context.pinOf(spec)
+      if (pin !== undefined) references.add(digestName(pin)).add(copyTag(pin))
       for (const { image } of pulls) references.add(image)
     } catch (error) {
       // The unit cannot start on this machine, so its image is not known.

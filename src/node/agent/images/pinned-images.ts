@@ -10,13 +10,12 @@ import { normalizeImageName } from '../../../core/image-gc/image-names.ts'
 import { pinnableImageOf } from '../../../core/units/pinnable-image.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Images } from '../../../ports/engine/images.ts'
 
 /** The answer only chooses between two ways to get an image, so a start does not wait long for it. */
 const resolveMs = 5000
-/** Beyond this limit, the oldest pull is forgotten. */
-const pulledMax = 256
 
-type Engine = Pick<Containers, 'imageId' | 'imageNames' | 'resolveImage'>
+type Engine = Pick<Containers, 'imageId' | 'imageNames' | 'resolveImage' | 'tagImage'>
 
 export interface LocalImage {
   /** The name with which the container is created. */
@@ -32,8 +31,6 @@ export class PinnedImages {
    * and needs no read of the store.
    */
   readonly #started = new WeakMap<ContainerUnitSpec, PinnedImage>()
-  /** The ids of the images that this process has pulled. */
-  readonly #pulled = new Set<string>()
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -43,17 +40,23 @@ export class PinnedImages {
     return spec.pinnedImage ?? this.#started.get(spec)
   }
 
-  /** Undefined if the unit's image is pinned, and this machine lacks it. `image` is the one that the file names. */
+  /**
+   * Undefined if the unit's image is pinned, and this machine lacks it. `image` is the one that the file names. An image
+   * that is found by its digest is found again after its tag has moved.
+   */
   async find(spec: ContainerUnitSpec, image: string): Promise<LocalImage | undefined> {
     const pin = this.pinOf(spec)
     if (pin === undefined) {
+      if (image.includes('@')) await keepDigest(this.#engine, image)
       const isPinnable = pinnableImageOf(spec) === image
       return { reference: image, pin: isPinnable ? await this.#identify(image) : undefined }
     }
     const tagged = await this.#engine.imageId(image)
     for (const name of [digestName(pin), copyTag(pin)]) {
       const id = await this.#engine.imageId(name)
-      if (id !== undefined) return { reference: id === tagged ? image : name, pin }
+      if (id === undefined) continue
+      if (id === pin.digest) await keepDigest(this.#engine, name)
+      return { reference: id === tagged ? image : name, pin }
     }
     // Only an image that was loaded under the tag may match by id. Otherwise the machine that has reported the id could
     // choose any image.
@@ -63,12 +66,6 @@ export class PinnedImages {
 
   recordStart(spec: ContainerUnitSpec, { pin }: LocalImage): void {
     if (pin !== undefined) this.#started.set(spec, pin)
-  }
-
-  async recordPull(image: string): Promise<void> {
-    const id = await this.#engine.imageId(image)
-    if (id !== undefined) this.#pulled.add(id)
-    if (this.#pulled.size > pulledMax) this.#pulled.delete(this.#pulled.values().next().value ?? '')
   }
 
   /**
@@ -94,15 +91,34 @@ export class PinnedImages {
   async #identify(name: string): Promise<PinnedImage | undefined> {
     const id = await this.#engine.imageId(name)
     if (id === undefined) return undefined
-    const found = ((await this.#engine.imageNames(id)) ?? []).flatMap((each) => {
+    for (const each of (await this.#engine.imageNames(id)) ?? []) {
       const digest = digestInName(each)
-      if (digest === undefined) return []
+      if (digest === undefined) continue
       const pin = { name, digest, id }
       const own = isCopyTag(each) ? copyTag(pin) : digestName(pin)
+      if (normalizeImageName(own) !== normalizeImageName(each)) continue
       // containerd's image store lists the id of every image as a digest, even if no registry has the image.
-      const isInRegistry = isCopyTag(each) || digest !== id || this.#pulled.has(id)
-      return isInRegistry && normalizeImageName(own) === normalizeImageName(each) ? [pin] : []
-    })
-    return found[0]
+      if (digest !== id || (await this.#engine.imageId(copyTag(pin))) !== undefined) return pin
+    }
+    return undefined
   }
+}
+
+/**
+ * Call this for an image that has come from the repository of `reference`. containerd's image store knows an image as
+ * `NAME@DIGEST` only while the image has another name there, so this function gives it its `copyTag`. The classic store,
+ * whose ids are not the registry's digests, needs no tag.
+ */
+export async function keepDigest(
+  engine: Pick<Images, 'imageId' | 'tagImage'>,
+  reference: string,
+): Promise<void> {
+  const id = await engine.imageId(reference)
+  if (id === undefined) return
+  const pin = { name: reference, digest: id }
+  if ((await engine.imageId(digestName(pin))) !== id) return
+  // A copy from another machine keeps the tag, because the engine can always save a copy.
+  if ((await engine.imageId(copyTag(pin))) !== undefined) return
+  // The unit can run without the tag, and its next start tries again.
+  await engine.tagImage(id, copyTag(pin)).catch(() => undefined)
 }

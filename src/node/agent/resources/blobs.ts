@@ -153,6 +153,7 @@ export class UnitBlobs {
 /** Wraps `images`: `pull` loads a blob image from the cluster, and lets the engine pull all other images. */
 export const withBlobImages = (images: Images, blobs: AgentBlobs): Images => ({
   imageId: (reference) => images.imageId(reference),
+  tagImage: (id, name) => images.tagImage(id, name),
   images: () => images.images(),
   removeImage: (id, names) => images.removeImage(id, names),
   diskSpace: () => images.diskSpace(),

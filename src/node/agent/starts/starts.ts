@@ -5,6 +5,7 @@ import {
   keptVolumePrefix,
   type Mount,
 } from '../../../base/units/container-spec.ts'
+import type { PinnedImage } from '../../../base/units/image-digests.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { hookFailureMessage, hookName } from '../../../base/units/lifecycle.ts'
 import type { UnitName } from '../../../base/ids.ts'
@@ -171,6 +172,11 @@ export class Starts {
     this.#startLimit = new AdaptiveStartLimit(options.clock)
     this.#pullQueue = new PullQueue(options.clock)
     this.#pins = new PinnedImages(options.containers)
+  }
+
+  /** The image that the next start of this unit needs, if it is pinned. */
+  pinOf(spec: ContainerUnitSpec): PinnedImage | undefined {
+    return this.#pins.pinOf(spec)
   }
 
   /** Pulls the images that a start would pull. Never rejects. `signal` cancels the pulls. */
@@ -543,7 +549,6 @@ export class Starts {
         isPresent ? pullNow() : this.#pullQueue.run(image, signal, pullNow),
         signal,
       )
-      await rejectOnAbort(this.#pins.recordPull(image), signal)
     } finally {
       timeout.resume()
     }

@@ -2,14 +2,14 @@
 import t from 'tap'
 import type { PinnedImage } from '../../../../src/base/units/image-digests.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
-import { PinnedImages } from '../../../../src/node/agent/images/pinned-images.ts'
+import { keepDigest, PinnedImages } from '../../../../src/node/agent/images/pinned-images.ts'
 
 const name = 'docker.io/library/app'
 const [hex, otherHex] = ['d'.repeat(64), 'e'.repeat(64)]
 const digest = `sha256:${hex}`
 
 /** `images` has the names of each image, by id. The tag `name` belongs to the first. */
-function machineWith(images: Readonly<Record<string, readonly string[]>>) {
+function machineWith(images: Readonly<Record<string, string[]>>) {
   const imageId = async (reference: string) =>
     reference === name
       ? Object.keys(images)[0]
@@ -17,7 +17,10 @@ function machineWith(images: Readonly<Record<string, readonly string[]>>) {
           images[id]?.includes(reference.replace('docker.io/library/', '')),
         )
   const resolveImage = async () => ({ digest, architectures: [] })
-  const pins = new PinnedImages({ imageId, imageNames: async (id) => images[id], resolveImage })
+  const tagImage = async (id: string, tag: string) =>
+    void images[id]?.push(tag.replace('docker.io/library/', ''))
+  const engine = { imageId, imageNames: async (id: string) => images[id], resolveImage, tagImage }
+  const pins = new PinnedImages(engine)
   const parsed = parseContainerUnit(
     'a.service',
     `[Service]\nExecStart=/usr/bin/docker run ${name}\n`,
@@ -25,7 +28,7 @@ function machineWith(images: Readonly<Record<string, readonly string[]>>) {
   if (!parsed.ok) throw new Error('the file is invalid')
   const find = (pinnedImage?: PinnedImage) =>
     pins.find({ ...parsed.spec, ...(pinnedImage && { pinnedImage }) }, name)
-  return { pins, find }
+  return { engine, find }
 }
 
 t.test('an image has a digest only if it has come from its own repository', async (t) => {
@@ -39,9 +42,9 @@ t.test('an image has a digest only if it has come from its own repository', asyn
 t.test(
   "in containerd's image store, only an image that the agent has pulled has one",
   async (t) => {
-    const { pins, find } = machineWith({ [digest]: [`app@${digest}`] })
+    const { engine, find } = machineWith({ [digest]: [`app@${digest}`] })
     t.same(await find(), { reference: name, pin: undefined })
-    await pins.recordPull(name)
+    await keepDigest(engine, name)
     t.equal((await find())?.pin?.digest, digest)
   },
 )

@@ -5,6 +5,7 @@ import { SeededRandom } from '../../../support/random.ts'
 import { machineId } from '../../../../src/base/ids.ts'
 import { clusterSettings } from '../../../../src/core/records/keyspace.ts'
 import { ImageGc } from '../../../../src/node/agent/images/gc.ts'
+import { isCopyTag } from '../../../../src/base/units/image-digests.ts'
 import { dockerContainers } from '../../../../src/platform/docker/docker.ts'
 import { engineSocket } from '../../../../rack/host/engine.ts'
 import { rackDown, rackUp } from '../../../../rack/lifecycle/lifecycle.ts'
@@ -77,11 +78,13 @@ t.test('unneeded images are removed above the ceiling, and all others stay', asy
     log: deps.log,
     metrics: noMetrics,
     placedUnits: { desired: [], specOf: () => undefined },
+    pinOf: () => undefined,
     signal: stop.signal,
     onDiskMeasured: () => undefined,
     onEvent: ({ kind }) => eventKinds.push(kind),
   })
   for (const version of [1, 2, 3]) await imageGc.pull(`app:${version}`, pullOptions())
+  const removedId = (await engine.imageId('app:1'))!
   await createImage('mine:1')
   await docker.createContainer({ name: 'user-container', Image: 'app:2' })
   await rack.sh('n1', ['docker', 'tag', 'app:3', 'mine:3'])
@@ -100,14 +103,13 @@ t.test('unneeded images are removed above the ceiling, and all others stay', asy
   await untilReported('images.no-space')
   stop.abort()
   const images = await rack.sh('n1', ['docker', 'images', '--format', '{{.Repository}}:{{.Tag}}'])
+  const tags = images
+    .trim()
+    .split('\n')
+    .filter((tag) => !isCopyTag(tag))
+  t.equal(await engine.imageId(removedId), undefined, 'no tag of the agent keeps the image')
   // A container uses `app:2`, a user gave `app:3` another name, and the agent did not pull `mine:1`.
-  t.same(images.trim().split('\n').toSorted(), [
-    'app:2',
-    'app:3',
-    'busybox:jangada',
-    'mine:1',
-    'mine:3',
-  ])
+  t.same(tags.toSorted(), ['app:2', 'app:3', 'busybox:jangada', 'mine:1', 'mine:3'])
   t.same(
     eventKinds,
     ['images.removed', 'images.no-space'],

@@ -76,6 +76,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     resolveImage: (reference) => call(engine.resolveImage(reference)),
     pull: (reference, options) => call(engine.pull(reference, options)),
     images: () => call(engine.images()),
+    tagImage: (id, name) => call(engine.tagImage(id, name)),
     removeImage: (id, names) => call(engine.removeImage(id, names)),
     diskSpace: () => call(engine.diskSpace()),
     attach: () => call(engine.attach()),

@@ -1,11 +1,18 @@
-/** A simulated engine's images, its registry, and the disk that holds the images. */
+/**
+ * A simulated engine's images, its registry, and the disk that holds the images. It has either of Docker's image stores:
+ *
+ * | | classic | containerd |
+ * |---|---|---|
+ * | the id is the digest of | the configuration | the manifest, which a load creates anew |
+ * | `NAME@DIGEST` belongs to | each pulled image | each image that has a name in the repository, with its id as the digest |
+ * | `docker save` | is complete | lacks a layer that the pull has skipped, because a load had unpacked it |
+ */
 import { hash } from 'node:crypto'
 import type { ImageFacts } from '../../../../src/base/units/engine-facts.ts'
 import {
   type Architecture,
   architectures as allArchitectures,
 } from '../../../../src/base/machines/architecture.ts'
-import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../support/random.ts'
 import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
@@ -22,18 +29,32 @@ const diskBytes = 100_000 * mebibyte
 /** The number of inodes of each simulated image. */
 export const inodesPerImage = 1000
 
+export type ImageStoreKind = 'classic' | 'containerd'
+
+/** What an archive of `docker save` holds. */
+interface Content {
+  readonly configDigest: string
+  readonly sizeBytes: number
+  /** Images with the same base share their first layer. */
+  readonly base?: string | undefined
+  /** The classic store saves layers uncompressed, and so under other digests than the registry has. */
+  readonly isUncompressed?: boolean
+  readonly lacksBase?: boolean
+}
+
 interface Image {
   readonly id: string
   readonly names: Set<string>
-  /** Each is `repository@digest`. Only a pull adds one. */
+  /** Each is `repository@digest`. Only a pull adds one; in containerd's store, only a pull by digest. */
   readonly digestNames: Set<string>
-  readonly sizeBytes: number
+  readonly content: Content
 }
 
 interface Published extends RegistryImage {
-  /** An image gets its id at its first pull. So it has another id on each machine, as with different architectures. */
-  id: string | undefined
+  /** Chosen at the first pull. So it differs on each machine, as with different architectures. */
+  configDigest: string | undefined
   readonly sizeBytes: number
+  readonly base: string | undefined
 }
 
 export class SimulatedImages {
@@ -42,6 +63,10 @@ export class SimulatedImages {
   /** The registry: for each tag and each `repository@digest`, the image that a pull returns. */
   readonly #registry = new Map<string, Published>()
   readonly #publishCounts = new Map<string, number>()
+  /** The base layers that have arrived uncompressed in an archive. */
+  readonly #unpackedBases = new Set<string | undefined>()
+  /** Set it before the first pull or load. */
+  kind: ImageStoreKind = 'classic'
   /** True while the registry refuses every request. */
   isRegistryDown = false
   totalBytes = diskBytes
@@ -82,12 +107,13 @@ export class SimulatedImages {
     name: string,
     sizeBytes = defaultBytes,
     architectures: readonly Architecture[] = allArchitectures,
+    base?: string,
   ): string {
     const tag = withTag(name)
     const count = (this.#publishCounts.get(tag) ?? 0) + 1
     this.#publishCounts.set(tag, count)
     const digest = `sha256:${hash('sha256', `${tag} ${count}`)}`
-    const published = { id: undefined, digest, sizeBytes, architectures }
+    const published = { configDigest: undefined, digest, sizeBytes, architectures, base }
     this.#registry.set(digestName({ name, digest }), published).set(tag, published)
     return digest
   }
@@ -99,51 +125,55 @@ export class SimulatedImages {
 
   /** Same as `docker load`. */
   add(name: string, sizeBytes = defaultBytes, id = this.#newId()): string {
-    for (const image of this.#images.values()) image.names.delete(withTag(name))
-    const image = this.#images.get(id) ?? {
-      id,
-      names: new Set(),
-      digestNames: new Set(),
-      sizeBytes,
-    }
-    if (!name.includes('@')) image.names.add(withTag(name))
-    this.#images.set(id, image)
-    return id
+    return this.#add(name, id, { configDigest: id, sizeBytes }).id
   }
 
-  /** `docker save` and `docker load`. An archive has two chunks: the image's id and its size. */
+  #add(name: string, id: string, content: Content): Image {
+    for (const image of this.#images.values()) image.names.delete(withTag(name))
+    const image = this.#images.get(id) ?? { id, names: new Set(), digestNames: new Set(), content }
+    if (!name.includes('@')) image.names.add(withTag(name))
+    this.#images.set(id, image)
+    return image
+  }
+
+  /** `docker save` and `docker load`. An archive has two chunks: the image's id and its `Content`. */
   archives(clock: Clock): Pick<ImageArchives, 'save' | 'load'> {
-    const [images, saveMs] = [this.#images, (): number => this.saveMs]
+    const saveMs = (): number => this.saveMs
+    const chunksOf = (id: string) => [id, JSON.stringify(this.#images.get(id)?.content)]
     return {
       async *save(id, signal) {
         await sleep(clock, saveMs(), signal)
-        for (const part of [id, images.get(id)?.sizeBytes]) {
+        for (const chunk of chunksOf(id)) {
           signal.throwIfAborted()
-          yield Buffer.from(String(part))
+          yield Buffer.from(chunk ?? '')
           await sleep(clock, 100, signal)
         }
       },
       load: async (archive, name, _signal, alias = name) => {
-        const parts: string[] = []
-        for await (const chunk of archive) parts.push(Buffer.from(chunk).toString())
-        const [id, size] = parts
-        if (size === undefined)
-          throw new JangadaError('JGD_IMAGE_PULL', 'the archive is incomplete')
-        for (const each of [name, alias]) this.add(each, Number(size), id)
+        const chunks: string[] = []
+        for await (const chunk of archive) chunks.push(Buffer.from(chunk).toString())
+        const [, text] = chunks
+        if (!text) throw new JangadaError('JGD_IMAGE_PULL', 'the archive is incomplete')
+        const content = JSON.parse(text) as Content
+        if (content.lacksBase) throw new JangadaError('JGD_IMAGE_MISSING', 'a layer is missing')
+        const { configDigest, base, isUncompressed } = content
+        if (isUncompressed && base !== undefined) this.#unpackedBases.add(base)
+        const id = this.kind === 'classic' ? configDigest : `sha256:${hash('sha256', configDigest)}`
+        for (const each of [name, alias]) this.#add(each, id, content)
       },
     }
   }
 
   /** Same as `docker tag`. */
   tag(id: string, name: string): void {
-    assert(this.#images.has(id), 'only an existing image can be tagged')
+    if (!this.#images.has(id)) throw new JangadaError('JGD_NOT_FOUND', `no such image: ${id}`)
     this.add(name, 0, id)
   }
 
   /** True when the registry has the same image as this machine, so that a pull downloads nothing. */
   isUpToDate(name: string): boolean {
-    const localId = this.find(name)
-    return localId !== undefined && this.#registry.get(withTag(name))?.id === localId
+    const local = this.#images.get(this.find(name) ?? '')?.content.configDigest
+    return local !== undefined && this.#registry.get(withTag(name))?.configDigest === local
   }
 
   /** The simulated time of the last pull; undefined when the name was never pulled. */
@@ -155,10 +185,14 @@ export class SimulatedImages {
   pull(name: string, nowMs = 0): boolean {
     const found = this.#registry.get(withTag(name))
     if (found === undefined || this.isRegistryDown) return false
-    found.id ??= this.#newId()
+    found.configDigest ??= this.#newId()
     this.#lastPullMs.set(withTag(name), nowMs)
-    this.add(name, found.sizeBytes, found.id)
-    this.#images.get(found.id)?.digestNames.add(digestName({ name, digest: found.digest }))
+    const { digest, configDigest, sizeBytes, base } = found
+    const isClassic = this.kind === 'classic'
+    const lacksBase = !isClassic && this.#unpackedBases.has(base)
+    const content = { configDigest, sizeBytes, base, isUncompressed: isClassic, lacksBase }
+    const image = this.#add(name, isClassic ? configDigest : digest, content)
+    if (isClassic || name.includes('@')) image.digestNames.add(digestName({ name, digest }))
     return true
   }
 
@@ -167,18 +201,35 @@ export class SimulatedImages {
     if (this.#images.has(reference)) return reference
     const name = withTag(reference)
     return [...this.#images.values()].find(
-      ({ names, digestNames }) => names.has(name) || digestNames.has(name),
+      (image) =>
+        image.names.has(name) || (name.includes('@') && this.#digestNamesOf(image).has(name)),
     )?.id
   }
 
   namesOf(reference: string): readonly string[] | undefined {
     const image = this.#images.get(this.find(reference) ?? '')
-    return image && [...image.names, ...image.digestNames]
+    return image && [...image.names, ...this.#digestNamesOf(image)]
+  }
+
+  /** containerd's store lists the name of a pull by digest among the tags. */
+  #listedNamesOf({ names, digestNames }: Image): string[] {
+    return this.kind === 'classic' ? [...names] : [...names, ...digestNames]
+  }
+
+  #digestNamesOf({ id, names, digestNames }: Image): ReadonlySet<string> {
+    if (this.kind === 'classic') return digestNames
+    return new Set([...digestNames, ...[...names].map((name) => digestName({ name, digest: id }))])
   }
 
   list(used: ReadonlySet<string>): ImageFacts[] {
-    return [...this.#images.values()].map(({ id, names, sizeBytes }) => {
-      return { id, names: [...names], sizeBytes, isInUse: used.has(id) }
+    return [...this.#images.values()].map((image) => {
+      const { id, content } = image
+      return {
+        id,
+        names: this.#listedNamesOf(image),
+        sizeBytes: content.sizeBytes,
+        isInUse: used.has(id),
+      }
     })
   }
 
@@ -186,7 +237,7 @@ export class SimulatedImages {
   remove(id: string, names: readonly string[], used: ReadonlySet<string>): void {
     const image = this.#images.get(id)
     if (image === undefined) return
-    const hasOtherNames = [...image.names].some((name) => !names.includes(name))
+    const hasOtherNames = this.#listedNamesOf(image).some((name) => !names.includes(name))
     if (hasOtherNames || used.has(id) || this.refusesRemoval) {
       throw new JangadaError('JGD_CONFLICT', `the image ${id} is in use`)
     }
@@ -194,7 +245,10 @@ export class SimulatedImages {
   }
 
   get disk(): DiskSpace {
-    const images = [...this.#images.values()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
+    const images = [...this.#images.values()].reduce(
+      (sum, { content }) => sum + content.sizeBytes,
+      0,
+    )
     const freeBytes = Math.max(0, this.totalBytes - this.otherBytes - images)
     const { totalBytes, totalInodes, otherInodes } = this
     const usedInodes = otherInodes + this.#images.size * inodesPerImage

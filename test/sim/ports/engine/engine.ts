@@ -610,6 +610,10 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 6, () => this.imageStore.list(this.#usedImages))
   }
 
+  tagImage(id: string, name: string): Promise<void> {
+    return this.#executeChange(1, 5, () => this.imageStore.tag(id, name))
+  }
+
   removeImage(id: string, names: readonly string[]): Promise<void> {
     return this.#executeChange(20, 500, () => this.imageStore.remove(id, names, this.#usedImages))
   }
