@@ -15,6 +15,8 @@ export interface VolumePolicy {
 }
 
 export const copiesMax = 5
+/** The size of a volume's rules for restricted labels, as JSON. A worker must be able to write the volume's record. */
+export const labelRulesCharactersMax = 8192
 const defaults = { copies: 2, intervalMs: 10_000, afterMs: 30_000, maxLossMs: 60_000 }
 /** A failover loses the writes of one interval, of one round, and of the time until the owner is fenced. */
 const lossMarginMs = 5000

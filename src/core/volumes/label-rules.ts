@@ -4,13 +4,10 @@
  */
 import { isRestrictedLabel, restrictedPrefix } from '../../base/machines/restricted-label.ts'
 import { serviceOf } from '../../base/units/services.ts'
-import { textMax } from '../records/fields.ts'
+import { labelRulesCharactersMax } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import { type LabelRule, labelRulesMax, type VolumeRecord } from '../records/schemas/unit.ts'
+import type { LabelRule, VolumeRecord } from '../records/schemas/unit.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
-
-/** All rules of a volume have at most this many characters, because a worker must be able to write its record. */
-const charactersMax = 8192
 
 /**
  * The rules that the volume has now, given those in its record. The rule of a service that is gone stays, until that
@@ -33,7 +30,7 @@ export function labelRulesOf(
   const kept = recorded.filter(({ service, key }) => !services.has(service) && !changed.has(key))
   const byText = new Map([...kept, ...current].map((rule) => [ruleText(rule), rule]))
   const rules = [...byText.keys()].toSorted().flatMap((text) => byText.get(text) ?? [])
-  if (fitsRecord(rules)) return rules
+  if (JSON.stringify(rules).length <= labelRulesCharactersMax) return rules
   return [{ service: rules[0]?.service ?? '', key: restrictedPrefix, values: [] }]
 }
 
@@ -46,11 +43,6 @@ function rulesOfUser({ name, rules }: VolumeUser): LabelRule[] {
     all.push({ service, key, values: [value], isExcluded: true })
   return all.filter(({ key }) => isRestrictedLabel(key))
 }
-
-const fitsRecord = (rules: readonly LabelRule[]): boolean =>
-  rules.length <= labelRulesMax &&
-  JSON.stringify(rules).length <= charactersMax &&
-  rules.every(({ key, values }) => [key, ...values].every(({ length }) => length <= textMax))
 
 const ruleText = ({ key, values, isExcluded }: LabelRule): string =>
   `${isExcluded ? 'excludes' : 'requires'} ${key}=${values.join(' or ')}`

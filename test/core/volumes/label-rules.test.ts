@@ -38,7 +38,7 @@ t.test('a wider rule of another service does not replace it', async (t) => {
 })
 
 t.test('rules that cannot be kept or evaluated refuse', async (t) => {
-  const excludedMetadata = Array.from({ length: 40 }, (_, at) => ({
+  const excludedMetadata = Array.from({ length: 200 }, (_, at) => ({
     key: 'restricted.zone',
     value: `zone-${at}`,
   }))
@@ -46,6 +46,6 @@ t.test('rules that cannot be kept or evaluated refuse', async (t) => {
     user('db.service', ['data'], { rules: { excludedMetadata: excludedMetadata.slice(0, count) } }),
   ]
   t.same(zonesAfter(excluding(2)), ['blue', 'red'])
-  t.same(zonesAfter(excluding(40)), [])
+  t.same(zonesAfter(excluding(200)), [])
   t.ok(labelRefusalOf(bundleOf(excluding(2)), [])(undefined))
 })

@@ -1,6 +1,7 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
 import { architectures } from '../../../base/machines/architecture.ts'
+import { labelRulesCharactersMax } from '../../../base/units/volume-policy.ts'
 import { callerPermissionsSchema } from './autoscale.ts'
 import { count, hexId, registryDigest, text, timeMs, unitText, version } from '../fields.ts'
 import { containerAddressesSchema } from './overlay.ts'
@@ -187,14 +188,14 @@ export type LeavingRecord = Type.Static<typeof leavingSchema>
 
 /** No unit is expected to have more writable host paths. Beyond this limit, the oldest are dropped. */
 export const volumePathsMax = 64
-export const labelRulesMax = 32
 
+const labelText = Type.String({ maxLength: labelRulesCharactersMax })
 /** A machine's label `key` must have one of the values, or with `isExcluded` none of them. */
 const labelRuleSchema = Type.Object({
   /** The service whose file has, or last had, the rule. */
   service: text,
-  key: text,
-  values: Type.Array(text),
+  key: labelText,
+  values: Type.Array(labelText),
   isExcluded: Type.Optional(Type.Literal(true)),
 })
 export type LabelRule = Type.Static<typeof labelRuleSchema>
@@ -220,7 +221,7 @@ export const volumeSchema = Type.Object({
   /** Only for `UNIT:paths`: the host paths that have existed. Only other paths may be created. */
   paths: Type.Optional(Type.Array(text, { maxItems: volumePathsMax })),
   /** See `core/volumes/label-rules.ts`. Absent if there are none. */
-  labelRules: Type.Optional(Type.Array(labelRuleSchema, { maxItems: labelRulesMax })),
+  labelRules: Type.Optional(Type.Array(labelRuleSchema)),
   /** The id of the one operation that works on the volume. */
   operation: Type.Optional(text),
   /** The operation needs the volume for itself, so no unit that uses it is placed. */
