@@ -114,7 +114,12 @@ t.test('after a reboot, the last round no longer counts from the first write on'
     if (step === 'start') isolate(cluster, owner)
     onAppend(step, ...others)
   }
+  // The first report would withdraw the last round too, but it waits for the pool.
+  engine.volumeTools.stepMsMax = 20_000
   owner.restorePower()
+  await until(cluster, 'the agent may start units', () => owner.process?.agent?.knowsItsUnits)
+  t.notOk(cluster.records.volumeStores.values.some(({ lastRounds }) => lastRounds))
+  engine.volumeTools.stepMsMax = 20
   t.equal((await untilWritten(cluster)).name, owner.name)
   const { loss } = await untilFailedOver(cluster)
   t.equal(loss?.lastRound, undefined)
