@@ -133,6 +133,7 @@ export const groups = [
       'test/regressions/security/received-volume-data',
       'test/tools/offline/recover-fails',
       'test/contract/repository',
+      'test/regressions/backups/real-restic',
     ],
   },
   {

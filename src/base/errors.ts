@@ -238,10 +238,9 @@ export const errorCodes = {
   /** A backup, a verification or a restore was cancelled, or was interrupted too often. */
   JGD_BACKUP_INTERRUPTED: entry(502, 'run the command again'),
   /** A restore would replace the data of a volume, and has changed nothing. */
-  JGD_VOLUME_EXISTS: entry(
-    409,
-    'add `--existing replace`, which sets the data aside, or `--existing keep`',
-  ),
+  JGD_VOLUME_EXISTS: entry(409, 'restore it beside the existing one with `--volume NAME --as NEW`'),
+  /** Other clusters have backups in the repository, so it is unclear which one is meant. Nothing was changed. */
+  JGD_BACKUP_AMBIGUOUS: entry(409, 'choose one with `--backup ID`'),
 
   // volumes
   /** The volume must stay where it is: no other machine may run its units, or they have other data on this one. */

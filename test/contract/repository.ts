@@ -37,6 +37,7 @@ export async function repositoryContract(t: Test, open: OpenRepository, access: 
 
   await repository.unlock()
   await repository.forget(listed.flatMap((each) => (each.id === id ? [] : each.id)))
+  await repository.prune()
   await t.rejects(buffer(repository.read('manifest.json', whole)), 'a forgotten file is gone')
   const read = await buffer(repository.read('db.tar', id))
   t.ok(read.equals(Buffer.concat([data, data])), 'the file that was kept has its bytes')

@@ -338,7 +338,8 @@ const backup: readonly Story[] = [
         answers: { 'passphrase (not': 'secret', 'passphrase again': 'secret' },
         prints: /stops shop-db@1.service for about/,
       },
-      'jangada backup restore --volume': {
+      'jangada backup restore --volume shop_db --as': { prints: /staging_db: restored/ },
+      'jangada backup restore --volume shop_db --existing': {
         before: 'eventually jangada exec shop-db@1 -- rm /db/saved',
         after: 'eventually jangada exec shop-db@1 -- ls /db/saved',
       },

@@ -12,9 +12,15 @@ export const backupFailed: AlertRule = {
   plural: 'backups have failed',
   command: 'jangada backup ls',
   *problems({ backupTargets }) {
-    for (const { key: subject, failure } of backupTargets) {
-      const description = `The last backup has failed with ${failure?.code}. Next: "jangada backup ls" shows the cause. Then run "jangada backup run"`
-      if (failure !== undefined) yield { subject, summary: 'a backup has failed', description }
+    for (const { key: subject, failure, retentionFailure } of backupTargets) {
+      const next = 'Next: "jangada backup ls" shows the cause. Then run "jangada backup run"'
+      if (failure !== undefined) {
+        const description = `The last backup has failed with ${failure.code}. ${next}`
+        yield { subject, summary: 'a backup has failed', description }
+      } else if (retentionFailure !== undefined) {
+        const description = `Old backups were not removed (${retentionFailure.code}), so the target will fill up. ${next}`
+        yield { subject, summary: 'old backups cannot be removed', description }
+      }
     }
   },
 }

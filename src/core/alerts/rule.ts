@@ -56,7 +56,10 @@ export interface ClusterFacts {
   readonly subnets: readonly SubnetRecord[]
   readonly addresses: readonly FloatingAddressRecord[]
   /** `key` does not reveal the target's URL. */
-  readonly backupTargets: readonly (Pick<BackupTarget, 'dueMs' | 'success' | 'failure'> & {
+  readonly backupTargets: readonly (Pick<
+    BackupTarget,
+    'dueMs' | 'success' | 'failure' | 'retentionFailure'
+  > & {
     readonly key: string
   })[]
   readonly isStoreFull: boolean

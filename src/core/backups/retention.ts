@@ -5,30 +5,54 @@ import type { BackupSettings } from '../records/schemas/backup.ts'
 const dayMs = 86_400_000
 
 interface Backup {
+  /** Orders the backups of one cluster, whatever its clocks have said. */
+  readonly revision: number
   readonly startedMs: number
-  readonly isComplete: boolean
+  /** The backup lacks something that it was to have. */
+  readonly isPartial: boolean
+  /** What can be restored from it, such as `volume data`. */
+  readonly contents: readonly string[]
+}
+
+export interface Retention<T> {
+  readonly kept: ReadonlySet<T>
+  /** The backups that stay only because no newer one has these contents. */
+  readonly lastWith: ReadonlyMap<T, readonly string[]>
 }
 
 /**
- * Partial backups never take the place of complete ones. They stay, by the same rules, until a complete one is newer. The
- * newest backup of each sort always stays.
+ * `all`: the backups of one cluster. Partial backups never take the place of others. They stay, by the same rules, until a
+ * whole one is newer. The newest backup of each sort always stays, and so does the newest one with each of the contents.
  */
-export function keptBackups<T extends Backup>(all: readonly T[], keep: BackupSettings['keep']) {
-  const newestFirst = all.toSorted((a, b) => b.startedMs - a.startedMs)
-  const complete = newestFirst.filter(({ isComplete }) => isComplete)
-  const partial = newestFirst.filter(({ startedMs }) => startedMs > (complete[0]?.startedMs ?? -1))
-  const periods: readonly (readonly [number, (atMs: number) => unknown])[] = [
-    [Math.max(1, keep.last), (atMs) => atMs],
-    [keep.daily, dayOf],
+export function retentionOf<T extends Backup>(
+  all: readonly T[],
+  keep: BackupSettings['keep'],
+): Retention<T> {
+  const newestFirst = all.toSorted((a, b) => b.revision - a.revision)
+  const whole = newestFirst.filter(({ isPartial }) => !isPartial)
+  const partial = newestFirst.filter(({ revision }) => revision > (whole[0]?.revision ?? -1))
+  const periods: readonly (readonly [number, (backup: T) => unknown])[] = [
+    [Math.max(1, keep.last), (backup) => backup],
+    [keep.daily, ({ startedMs }) => dayOf(startedMs)],
     // 1970 began on a Thursday, and a week begins on Monday.
-    [keep.weekly, (atMs) => Math.floor((atMs / dayMs + 3) / 7)],
-    [keep.monthly, (atMs) => dayOf(atMs).slice(0, 7)],
+    [keep.weekly, ({ startedMs }) => Math.floor((startedMs / dayMs + 3) / 7)],
+    [keep.monthly, ({ startedMs }) => dayOf(startedMs).slice(0, 7)],
   ]
   const keptOf = (backups: readonly T[]): T[] =>
     periods.flatMap(([count, periodOf]) =>
-      [...Map.groupBy(backups, ({ startedMs }) => periodOf(startedMs)).values()]
+      [...Map.groupBy(backups, periodOf).values()]
         .slice(0, count)
         .flatMap(([newest]) => newest ?? []),
     )
-  return new Set([...keptOf(complete), ...keptOf(partial)])
+  const kept = new Set([...keptOf(whole), ...keptOf(partial)])
+  const lastWith = new Map<T, readonly string[]>()
+  const seen = new Set<string>()
+  for (const backup of newestFirst) {
+    const unseen = backup.contents.filter((each) => !seen.has(each))
+    for (const each of unseen) seen.add(each)
+    if (unseen.length === 0 || kept.has(backup)) continue
+    kept.add(backup)
+    lastWith.set(backup, unseen)
+  }
+  return { kept, lastWith }
 }

@@ -271,6 +271,8 @@ export interface UnitState {
   readonly oldContainerServes?: true
   /** See `UnitStateRecord.hasVolume`. */
   readonly hasVolume?: true
+  /** See `ContainerFacts.anonymousVolumePaths`. */
+  readonly anonymousVolumePaths?: readonly string[]
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**

@@ -33,15 +33,19 @@ const noContainer = { containerId: '', image: '', imageDigest: '' }
 
 function containerFields(
   container: OwnedContainer | undefined,
-): Pick<UnitState, 'containerId' | 'image' | 'imageDigest' | 'registryDigest'> {
+): Pick<
+  UnitState,
+  'containerId' | 'image' | 'imageDigest' | 'registryDigest' | 'anonymousVolumePaths'
+> {
   if (container === undefined) return noContainer
-  const { id: containerId, image, imageDigest, labels } = container
+  const { id: containerId, image, imageDigest, labels, anonymousVolumePaths } = container
   const registryDigest = labels[registryDigestLabel] ?? ''
   return {
     containerId,
     image,
     imageDigest,
     ...(isRegistryDigest(registryDigest) && { registryDigest }),
+    ...(anonymousVolumePaths && { anonymousVolumePaths }),
   }
 }
 

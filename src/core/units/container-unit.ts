@@ -26,6 +26,7 @@ import {
 } from './sections/group.ts'
 import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/overlay.ts'
 import { readExclusions } from './sections/exclusions.ts'
+import { readOtherData } from './other-data.ts'
 import { readUntiedPaths, withHostPaths } from './sections/host-paths.ts'
 import { readFencing } from './sections/fencing.ts'
 import {
@@ -203,7 +204,7 @@ function readSpec(
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...readVolumePolicy(options, needs, settings.placement.global, diagnostics.error),
-    ...(check.hasPerMachineVolume === true && { hasPerMachineVolume: true }),
+    ...readOtherData({ ...run, perMachineVolumes: check.perMachineVolumes }, untied),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],
     steps,

@@ -245,8 +245,8 @@ export interface SubmitCheck {
   readonly resolver: Resolver
   readonly result: { readonly ok: true; readonly run: RunLine } | { readonly ok: false }
   readonly problems: readonly UnitProblem[]
-  /** See `ContainerUnitSpec.hasPerMachineVolume`. */
-  readonly hasPerMachineVolume?: boolean
+  /** The volumes whose names depend on the machine, with `%m` or `%H` for that part. */
+  readonly perMachineVolumes?: readonly string[]
 }
 
 /** Checks the `docker run` line as far as possible before a machine is chosen. */
@@ -272,9 +272,10 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
     hasUnknownSecret:
       withLetterId.result.run.hasUnknownSecret || differInSecrets(withLetterId, withDigitId),
   }
-  const hasPerMachineVolume =
-    run.needs.volumes?.length !== withLetterId.result.run.needs.volumes?.length
-  return { ...withLetterId, result: { ok: true, run }, hasPerMachineVolume }
+  const perMachineVolumes = (withLetterId.result.run.needs.volumes ?? [])
+    .filter((name) => run.needs.volumes?.includes(name) !== true)
+    .map((name) => name.replaceAll(anyMachineIds[1], '%m').replaceAll(anyHostnames[1], '%H'))
+  return { ...withLetterId, result: { ok: true, run }, perMachineVolumes }
 }
 
 /**

@@ -12,6 +12,7 @@ import type {
   StartCondition,
   UpdateRule,
 } from '../../base/units/placement-rules.ts'
+import type { OtherData } from '../../base/backups/omissions.ts'
 import type { Needs } from '../../base/units/resources.ts'
 import type { SecretUse } from './secret-uses.ts'
 import type { PinnedImage } from '../../base/units/image-digests.ts'
@@ -188,6 +189,8 @@ export interface HostUnitSpec extends ParsedUnitName {
   readonly dependencies: Dependencies
   readonly placement: PlacementRules
   readonly needs: Needs
+  /** Absent if there is none. */
+  readonly otherData?: readonly OtherData[]
 }
 
 /** A unit that the agent runs as one container. */
@@ -268,8 +271,10 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly mayPublishPorts?: true
   /** The values of `SharedPaths=` and `DisposablePaths=`. Absent if there are none. */
   readonly untiedPaths?: readonly string[]
-  /** Set if the name of a volume contains `%m` or `%H`. `needs` leaves such volumes out. */
-  readonly hasPerMachineVolume?: true
+  /** The values of `DisposablePaths=`. Absent if there are none. */
+  readonly disposablePaths?: readonly string[]
+  /** Absent if there is none. */
+  readonly otherData?: readonly OtherData[]
   /** Applies to all volumes in `needs`, and to those that must stay with them. */
   readonly volumePolicy?: VolumePolicy
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */

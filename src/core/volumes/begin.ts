@@ -106,7 +106,7 @@ export function newOperation(
   const imported = kind === 'import' ? [...request.imported] : []
   requireIdle(request, situation)
   const whole = wholeSetOf(situation)
-  if (kind !== 'failover') requireReadable(situation, imported)
+  if (kind !== 'failover') requireReadable(request, situation, imported)
   const policy = kind === 'export' || kind === 'failover' ? whole?.policy : policyOf(situation)
   const keepsSet = whole !== undefined && policy !== undefined && !['pool', 'import'].includes(kind)
   const owner = records[0]?.machine
@@ -143,13 +143,41 @@ function requireIdle({ kind, volume }: OperationRequest, { records }: Situation)
     )
 }
 
-function requireReadable(situation: Situation, imported: readonly string[]): void {
+const isRemoved = (machines: Machines, id: string): boolean =>
+  (machines.machine(id)?.status ?? 'left') === 'left'
+
+function hasStandbyCopy(name: string, situation: Situation): boolean {
+  const set = situation.sets.find(({ volumes }) => volumes.includes(name))
+  const hasCopy = (id: string): boolean =>
+    situation.report(id)?.copies.some((each) => each.set === set?.id && each.snapshot) === true
+  return set?.standbys.some((id) => !isRemoved(situation, id) && hasCopy(id)) === true
+}
+
+/** Whether the volume's machine is no longer in the cluster, and no machine of the cluster has a copy. */
+export const isOrphaned = ({ name, machine }: VolumeRecord, situation: Situation): boolean =>
+  isRemoved(situation, machine) && !hasStandbyCopy(name, situation)
+
+function requireReadable(
+  { volume }: OperationRequest,
+  situation: Situation,
+  imported: readonly string[],
+): void {
   for (const { name, machine, state } of situation.records) {
     const isReady = situation.machine(machine)?.status === 'ready'
     if (imported.includes(name) || (isReady && state !== 'missing')) continue
     const where = nameOf(situation, machine)
-    const problem = isReady ? `is missing on ${where}` : `is on ${where}, which is not ready`
-    throw new JangadaError('JGD_VOLUME_UNAVAILABLE', `volume ${name} ${problem}`)
+    const isGone = isRemoved(situation, machine)
+    const absence = isGone ? 'which was removed' : 'which is not ready'
+    const problem = isReady ? `is missing on ${where}` : `is on ${where}, ${absence}`
+    const remedies = isGone ? [] : [isReady ? 'mount its disk' : `bring ${where} back`]
+    if (hasStandbyCopy(name, situation)) remedies.push(`run "jangada volume failover ${name}"`)
+    else if (isGone || isReady) {
+      remedies.push(`restore ${name} from a backup`)
+      // The request does not name the other volumes of the bundle.
+      if (name === volume) remedies.push(`give it up with "jangada volume forget ${name}"`)
+    }
+    const hint = remedies.join(', or ')
+    throw new JangadaError('JGD_VOLUME_UNAVAILABLE', `volume ${name} ${problem}`, { hint })
   }
 }
 

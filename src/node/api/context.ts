@@ -45,8 +45,7 @@ import type { Forwarder } from './route.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
 import type { Inspection } from '../../core/conditions/checks/inspection.ts'
 import type { VolumeClient } from '../volumes/client.ts'
-import type { Backup } from '../backups/manifests.ts'
-import type { ListRequest } from '../backups/worker.ts'
+import type { BackupList, ListRequest } from '../backups/worker.ts'
 
 export interface ComposeFileResult extends StandalonePlan {
   /** The blob of each config whose content is in the file. */
@@ -137,7 +136,7 @@ export interface ApiContext {
   /** Measures, reads and writes the data of volumes on any machine. */
   readonly volumeClient: Pick<VolumeClient, 'measure' | 'read' | 'upload'>
   /** Asks a voter for the backups in a repository, or with `creates` to create it. Rejects like `Repository`. */
-  readonly listBackups: (machine: string, request: ListRequest) => Promise<Backup[]>
+  readonly listBackups: (machine: string, request: ListRequest) => Promise<BackupList>
   /** The cluster's state as a file; see `SnapshotSaver`. Absent on a node that cannot make a snapshot. */
   readonly saveSnapshot?: (signal: AbortSignal) => AsyncIterable<Uint8Array>
   /** The network boots that the node on `machine` has observed. Rejects with JGD_MACHINE_UNREACHABLE. */

@@ -1,96 +1,127 @@
 /** Makes a backup, and verifies one. */
-import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { globMatches } from '../../base/text/glob.ts'
+import { omissionLines } from '../../base/backups/omissions.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { listNames } from '../../base/text/text.ts'
-import { isHostPathsVolume } from '../../base/units/resources.ts'
-import { utcText } from '../../base/units/schedules.ts'
+import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { BackupSettings } from '../../core/records/schemas/backup.ts'
 import { stoppingUnitsOf } from '../../core/volumes/bundles.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
 import { awaitOperation } from '../volumes/client.ts'
-import { backupsOf, type Manifest } from './manifests.ts'
+import { findBackup } from './choice.ts'
+import { readCoverage } from './coverage.ts'
+import {
+  backupsOf,
+  type Inspected,
+  lackedBy,
+  type Manifest,
+  recordsFile,
+  unprotectedOf,
+} from './manifests.ts'
 import {
   blobsOf,
   formatRecords,
+  needsOfProjects,
   parseRecords,
+  partsOf,
   readCluster,
-  recordsFile,
-  recordsOf,
   type SavedRecords,
 } from './records.ts'
+import { removeOldBackups } from './retention.ts'
 import { targetKeyOf } from './tasks.ts'
-import { forEachBundle, requireNoErrors, type Work } from './work.ts'
-
-export const isChosen = ({ volumes, excluded }: BackupSettings, name: string): boolean =>
-  !isHostPathsVolume(name) &&
-  volumes.some((each) => globMatches(each, name)) &&
-  !excluded.some((each) => globMatches(each, name))
+import { endsAttempt, forEachBundle, requireNoErrors, type Work } from './work.ts'
 
 /** If a volume or a blob cannot be read, it stores all others as a partial backup, and then rejects. */
 export async function backUp(work: Work): Promise<void> {
-  const { backups, notes, clusterId, clock, store, task, signal } = work
+  const { backups, notes, store, task } = work
   const target = await readRecord(store, keyspace.backupTargets, targetKeyOf(task.url))
   if (target === undefined) throw new JangadaError('JGD_NOT_FOUND', 'the target was removed')
-  const { settings } = target.value
-  const manifest: Manifest = { v: 1, clusterId, startedMs: clock.wallMs(), parts: {}, missing: [] }
   await backups.repository.unlock()
   let id: string | undefined
   try {
-    await work.update({ step: 'records and files' })
-    const records = await readCluster(work)
-    await backups.writePart(manifest, recordsFile, formatRecords(records))
-    const errors = new Map([
-      ...(await writeBlobs(work, manifest, records)),
-      ...(await writeVolumes(work, manifest, records, settings)),
-    ])
+    const { manifest, errors } = await writeParts(work, target.value.settings)
     await work.update({ step: 'manifest' })
-    id = await backups.writeManifest({ ...manifest, missing: [...errors.keys()] })
+    id = await backups.writeManifest(manifest)
     requireNoErrors(errors, `backup ${id} is partial, and lacks`, 'run "jangada backup run"')
-    notes.unshift(`Backup ${id} is complete`)
+    const isComplete = unprotectedOf(manifest.leftOut).length === 0
+    notes.unshift(
+      `Backup ${id} is ${isComplete ? 'complete' : 'limited: units keep data that it does not have'}`,
+    )
   } finally {
     // Also after a failure, whose parts may be what fills the target.
-    await work.update({ step: 'removing old backups' })
-    await backups.prune(settings.keep, id).catch((error: unknown) => {
-      if (!signal.aborted) notes.push(`Old backups were not removed: ${describeError(error)}`)
-    })
+    await removeOldBackups(work, target.value, id)
   }
 }
 
-/** A blob never changes, so the parts of the last backup are used again. */
-async function writeBlobs(work: Work, manifest: Manifest, records: SavedRecords) {
-  const { backups, blobs, clusterId, clock, signal } = work
-  const { needed, all } = await blobsOf(records, clock)
-  const snapshots = all.size === 0 ? [] : await backups.repository.list()
+/** Resolves with their manifest, and with the errors of the volumes and blobs that could not be read. */
+async function writeParts(work: Work, settings: BackupSettings) {
+  const { backups, notes, clusterId, clock, store } = work
+  const startedMs = clock.wallMs()
+  await work.update({ step: 'records and files' })
+  const { revision } = await store.range({ key: keyspace.systemPrefix }, 'linearizable')
+  const records = await readCluster(work)
+  const last = await readLastBackup(work)
+  const { volumes, leftOut } = await readCoverage(work, settings, last?.manifest.leftOut)
+  notes.push(...omissionLines(leftOut))
+  const needs = await needsOfProjects(records, clock)
+  const manifest: Manifest = {
+    v: 1,
+    clusterId,
+    startedMs,
+    revision,
+    parts: {},
+    missing: [],
+    leftOut: [...leftOut],
+    projects: [...needs].map(([name, each]) => ({ name, files: partsOf(each) })),
+  }
+  await backups.writePart(manifest, recordsFile, formatRecords(records))
+  const blobErrors = await writeBlobs(work, manifest, records, last)
+  const volumeErrors = await writeVolumes(work, manifest, volumes)
+  manifest.missing = [
+    ...blobErrors.keys(),
+    ...[...volumeErrors.keys()].map((name) => `${name}.tar`),
+  ]
+  return { manifest, errors: new Map([...blobErrors, ...volumeErrors]) }
+}
+
+/** Undefined also if it cannot be read, which must not prevent a new backup. */
+async function readLastBackup({ backups, clusterId }: Work): Promise<Inspected | undefined> {
+  const snapshots = await backups.repository.list(() => undefined)
   const last = backupsOf(snapshots).find((each) => each.clusterId === clusterId)
-  const earlier = last && (await backups.readManifest(last.id))
+  const listed = new Set(snapshots.map(({ id }) => id))
+  return last && backups.inspect(last, listed).catch(() => undefined)
+}
+
+/** A blob never changes, so the parts of the last backup are used again. */
+async function writeBlobs(
+  work: Work,
+  manifest: Manifest,
+  records: SavedRecords,
+  last: Inspected | undefined,
+) {
+  const { backups, blobs, clock, signal } = work
+  const { needed, all } = await blobsOf(records, clock)
   const errors = new Map<string, JangadaError>()
   for (const digest of all) {
     const file = `${digest}.blob`
-    const part = earlier?.parts[file]
-    if (part && snapshots.some(({ id }) => id === part.snapshot)) manifest.parts[file] = part
+    const part = last?.manifest.parts[file]
+    if (part && !last.lost.includes(file)) manifest.parts[file] = part
     else
       await blobs
         .read(digest, (chunks) => backups.writePart(manifest, file, chunks), signal)
         .catch((error: unknown) => {
-          if (!isJangadaError(error, 'JGD_NOT_FOUND')) throw error
+          if (!isJangadaError(error) || signal.aborted || endsAttempt(error)) throw error
           if (needed.has(digest)) errors.set(file, error)
         })
   }
   return errors
 }
 
-function writeVolumes(
-  work: Work,
-  manifest: Manifest,
-  records: SavedRecords,
-  settings: BackupSettings,
-) {
+function writeVolumes(work: Work, manifest: Manifest, volumes: readonly string[]) {
   const { backups, volumeClient, notes, signal } = work
-  const names = recordsOf(records, keyspace.volumes).map(({ name }) => name)
   return forEachBundle(
     work,
-    names.filter((name) => isChosen(settings, name)),
+    volumes,
     (volume, exported) => ({ kind: 'export', volume, exported }),
     async ({ id }, chosen, bundle) => {
       const ready = await awaitOperation(work, id, signal)
@@ -110,8 +141,9 @@ function writeVolumes(
 
 /** Checks the structure of the whole repository, and reads every byte of one backup. */
 export async function verify(work: Work): Promise<void> {
-  const { backups, task, notes } = work
-  const { backup, manifest } = await backups.find(task.backup)
+  const { backups, notes } = work
+  const backup = await findBackup(work)
+  const { manifest } = backup
   await work.update({ step: 'repository' })
   await backups.repository.check()
   for (const file of Object.keys(manifest.parts)) {
@@ -120,6 +152,7 @@ export async function verify(work: Work): Promise<void> {
     if (file === recordsFile) await parseRecords(chunks)
     else for await (const _ of chunks);
   }
-  const state = backup.isComplete ? 'intact' : `intact, but lacks ${listNames(manifest.missing)}`
-  notes.push(`Backup ${backup.id} of ${utcText(backup.startedMs)} is ${state}`)
+  const lacked = lackedBy(backup)
+  const state = lacked.length === 0 ? 'intact' : `intact, but lacks ${listNames(lacked)}`
+  notes.push(`Backup ${describeBackup(backup)} is ${state}`, ...omissionLines(manifest.leftOut))
 }

@@ -5,10 +5,14 @@
 import { fromBase64, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { proxyProject, proxyService } from '../../base/network/proxy.ts'
 import { lineBatches } from '../../base/text/lines.ts'
+import { serviceNameOf } from '../../base/units/projects.ts'
+import { isHostPathsVolume } from '../../base/units/resources.ts'
 import { replicaNames, serviceOf } from '../../base/units/services.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import { prefixEnd, type RecordKind } from '../../core/records/record.ts'
 import { restoredKinds } from '../../core/records/restored-kinds.ts'
+import type { ProjectRecord } from '../../core/records/schemas/project.ts'
+import type { ScheduleRecord } from '../../core/records/schemas/schedule.ts'
 import { afterAllKeys, type KeyValue, maxValueBytes } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
@@ -19,8 +23,6 @@ import { timeSlicedReader } from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { damagedError } from './manifests.ts'
-
-export const recordsFile = 'records.jsonl'
 
 /** A record, or a user's key with its value in base64. */
 export type Saved = object | string
@@ -59,6 +61,42 @@ export async function* filesOf(all: SavedRecords, clock: Clock): AsyncIterable<[
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
 }
+
+export const fileOfSchedule = ({ name, spec: { file } }: ScheduleRecord): UnitFile =>
+  unitFileOf({ name: `${name}@1.service`, file, hash: file })
+
+export const servicesOf = ({ name, history }: ProjectRecord): string[] =>
+  history.flatMap(({ services }) => services.map((each) => serviceNameOf(name, each)))
+
+/** What the services and schedules of a project use. `volumes` includes the entries for host paths. */
+export type ProjectNeeds = Readonly<Record<'volumes' | 'blobs' | 'secrets', Set<string>>>
+
+/** By the name of the project. */
+export async function needsOfProjects(all: SavedRecords, clock: Clock) {
+  const byProject = new Map<string, ProjectNeeds>()
+  const byService = new Map<string, ProjectNeeds>()
+  for (const project of recordsOf(all, keyspace.projects)) {
+    const secrets = new Set(project.history.flatMap((each) => each.secrets))
+    const needs = { volumes: new Set<string>(), blobs: new Set<string>(), secrets }
+    byProject.set(project.name, needs)
+    for (const service of servicesOf(project)) byService.set(service, needs)
+  }
+  const add = (needs: ProjectNeeds | undefined, file: UnitFile): void => {
+    for (const name of file.needs.volumes ?? []) needs?.volumes.add(name)
+    for (const digest of file.blobs) needs?.blobs.add(digest)
+    for (const name of file.secrets) needs?.secrets.add(name)
+  }
+  for await (const [name, file] of filesOf(all, clock)) add(byService.get(serviceOf(name)), file)
+  for (const each of recordsOf(all, keyspace.schedules))
+    if (each.project !== undefined) add(byProject.get(each.project), fileOfSchedule(each))
+  return byProject
+}
+
+/** The files of a backup that a project needs. */
+export const partsOf = ({ volumes, blobs }: ProjectNeeds): string[] => [
+  ...[...volumes].filter((name) => !isHostPathsVolume(name)).map((name) => `${name}.tar`),
+  ...[...blobs].map((digest) => `${digest}.blob`),
+]
 
 /** The blobs that units and schedules need, and with those that only a rollback of a project would need. */
 export async function blobsOf(all: SavedRecords, clock: Clock) {

@@ -2,19 +2,21 @@
  * Restores a backup into a running cluster. It creates the records that are missing, and changes no others, so it can be
  * repeated. The records of volumes come first and say `missing`, so units wait until an import has brought their data.
  */
+import { omissionLines } from '../../base/backups/omissions.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { machineId, matchesMachineId } from '../../base/ids.ts'
 import { listNames } from '../../base/text/text.ts'
-import { serviceNameOf } from '../../base/units/projects.ts'
-import { utcText } from '../../base/units/schedules.ts'
 import { serviceOf } from '../../base/units/services.ts'
+import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
+import type { BackupTask } from '../../core/records/schemas/backup.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { ProjectRecord } from '../../core/records/schemas/project.ts'
 import type { TokenRecord } from '../../core/records/schemas/trust.ts'
 import type { StoredUnit, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import { maxOperationsPerTransaction, maxValueBytes } from '../../core/store/types.ts'
+import { isOrphaned } from '../../core/volumes/begin.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
@@ -25,17 +27,19 @@ import {
 import { readCa } from '../enrol/ca.ts'
 import { awaitOperation } from '../volumes/client.ts'
 import { readVolumeModel, type VolumeModel } from '../volumes/operations.ts'
-import type { Manifest } from './manifests.ts'
+import { describeAsked, findBackup, hintIfAbsent } from './choice.ts'
+import { type Inspected, type Manifest, recordsFile, volumesIn } from './manifests.ts'
 import {
   blobsOf,
   bytesOf,
   filesOf,
+  needsOfProjects,
   parseRecords,
-  recordsFile,
   recordsOf,
   type Saved,
   type SavedRecords,
   serviceOfKey,
+  servicesOf,
   withSealed,
 } from './records.ts'
 import { forEachBundle, requireNoErrors, type Work } from './work.ts'
@@ -45,68 +49,131 @@ const nowhere = '0'.repeat(32)
 
 export async function restore(work: Work): Promise<void> {
   const { backups, task, notes } = work
-  const { backup, manifest } = await backups.find(task.backup)
+  const backup = await findBackup(work)
+  const { manifest } = backup
   await work.update({ backup: backup.id, step: 'records and files' })
   const saved = await parseRecords(backups.readPart(manifest, recordsFile))
-  const records = await select(work, manifest, saved)
-  const volumes = [...new Set(recordsOf(records, keyspace.volumes).map(({ name }) => name))]
-  const isSaved = (name: string): boolean => Object.hasOwn(manifest.parts, `${name}.tar`)
+  const records = await select(work, backup, saved)
+  const recorded = new Set(recordsOf(records, keyspace.volumes).map(({ name }) => name))
+  const volumes = task.as === undefined ? [...recorded] : [task.as]
+  const inBackup = new Set(volumesIn(backup))
+  const isSaved = (name: string): boolean => inBackup.has(sourceOf(task, name))
   const pending = volumes.filter((name) => isSaved(name) && !task.restored.includes(name))
   const { model } = await readVolumeModel(work)
   const existing = pending.filter((name) => hasData(model, name))
   // A later attempt may meet a volume that the last one has restored but not recorded.
-  if (existing.length > 0 && task.existing === undefined && task.attempts === 1) {
-    const message = `the cluster has these volumes already: ${listNames(existing)}`
-    throw new JangadaError('JGD_VOLUME_EXISTS', message)
-  }
+  if (existing.length > 0 && task.existing === undefined && task.attempts === 1)
+    throw existsError(task, existing)
+  if (task.existing === 'replace') requireUnshared(task, backup, saved, model, existing)
+  const origin =
+    backup.clusterId === work.clusterId ? '' : ` from cluster ${backup.clusterId.slice(0, 8)}`
+  const title = `Backup ${describeBackup(backup)}${origin}`
+  if (task.isDryRun === true) return void notes.push(`${title} is used`)
   const kept = task.existing === 'replace' ? [] : existing
   if (kept.length > 0) notes.push(`These volumes were kept as they are: ${listNames(kept)}`)
   const absent = volumes.filter((name) => !isSaved(name) && !hasData(model, name))
   if (absent.length > 0)
     notes.push(
-      `The backup lacks ${listNames(absent)}. Their units wait until you import the data, or run "jangada volume forget NAME"`,
+      `The backup lacks ${listNames(absent)}. Their units wait until you restore each with --volume from an earlier backup, import its data, or run "jangada volume forget NAME"`,
     )
+  notes.push(...omissionLines(unnamedDataOf(manifest, records)))
   await noteUnknownMachines(work, records)
   await restoreBlobs(work, manifest, records)
   await restoreRecords(work, manifest, records, model)
   const imported = pending.filter((name) => !kept.includes(name))
-  await restoreVolumes(work, manifest, imported)
-  notes.unshift(`Backup ${backup.id} of ${utcText(backup.startedMs)} is restored`)
+  await restoreVolumes(work, backup, imported)
+  notes.unshift(`${title} is restored`)
+}
+
+/** The volume of the backup whose data the volume `name` gets. */
+const sourceOf = ({ volume }: BackupTask, name: string): string => volume ?? name
+
+/** What the backup has left out of these services. They start without it. */
+function unnamedDataOf({ leftOut }: Manifest, records: SavedRecords) {
+  const services = new Set(recordsOf(records, keyspace.services).map(({ name }) => name))
+  return leftOut.filter(({ name }) => services.has(name.split(':')[0] ?? '') && name.includes(':'))
+}
+
+/** The hint offers to replace only a volume that the request names. */
+function existsError({ volume, as }: BackupTask, existing: readonly string[]): JangadaError {
+  const message = `the cluster has these volumes already: ${listNames(existing)}`
+  const replace = `to replace the data of ${as ?? volume} itself, add --existing replace`
+  const beside = 'to restore into another volume, give its name with --as'
+  const keep =
+    'to restore only what is missing, add --existing keep. To restore one of these, name it with --volume'
+  const hint = volume === undefined ? keep : `${beside}; ${replace}`
+  return new JangadaError('JGD_VOLUME_EXISTS', message, { hint })
+}
+
+/** A project may mount the volume of another one, as staging does to read production's data. Throws JGD_VOLUME_EXISTS. */
+function requireUnshared(
+  { project }: BackupTask,
+  { manifest }: Inspected,
+  saved: SavedRecords,
+  model: VolumeModel,
+  replaced: readonly string[],
+): void {
+  const record = recordsOf(saved, keyspace.projects).find(({ name }) => name === project)
+  if (record === undefined) return
+  const services = new Set(servicesOf(record))
+  const others = manifest.projects.filter(({ name }) => name !== project)
+  const isShared = (volume: string): boolean =>
+    others.some(({ files }) => files.includes(`${volume}.tar`)) ||
+    model
+      .situationOf(volume)
+      .bundle.users.some(
+        ({ name, volumes, isTransient }) =>
+          volumes.includes(volume) && !isTransient && !services.has(serviceOf(name)),
+      )
+  const shared = replaced.filter(isShared)
+  if (shared.length === 0) return
+  const message = `units outside project ${project} also use ${listNames(shared)}`
+  const hint =
+    'restore the project with --existing keep, and name each volume that you want back with --volume'
+  throw new JangadaError('JGD_VOLUME_EXISTS', message, { hint })
 }
 
 /** The standbys of a set may have the data that its owner has lost. */
-const hasData = (model: VolumeModel, name: string): boolean =>
-  model.recordsOf([name]).some(({ value }) => value.state !== 'missing') ||
-  model.situationOf(name).sets.length > 0
+function hasData(model: VolumeModel, name: string): boolean {
+  const situation = model.situationOf(name)
+  const records = model.recordsOf([name]).map(({ value }) => value)
+  if (records.length > 0 && records.every((each) => isOrphaned(each, situation))) return false
+  return records.some(({ state }) => state !== 'missing') || situation.sets.length > 0
+}
 
 /** The records of the task's volume or project, or all. Rejects with JGD_NOT_FOUND. */
-async function select({ task, clock }: Work, { parts }: Manifest, all: SavedRecords) {
+async function select({ task, clock }: Work, backup: Inspected, all: SavedRecords) {
   const { volume, project } = task
   if ((volume ?? project) === undefined) return all
   const projectKey = keyspace.projects.prefix + project
-  const { history = [] } = (all.get(projectKey) ?? {}) as Partial<ProjectRecord>
-  if (volume === undefined ? history.length === 0 : !Object.hasOwn(parts, `${volume}.tar`)) {
-    const what = volume === undefined ? `project ${project}` : `volume ${volume}`
-    throw new JangadaError('JGD_NOT_FOUND', `the backup has no ${what}`)
+  const record =
+    project === undefined ? undefined : (all.get(projectKey) as ProjectRecord | undefined)
+  if (volume === undefined ? record === undefined : !volumesIn(backup).includes(volume)) {
+    const message = `backup ${backup.id} has no ${describeAsked(task)}`
+    throw new JangadaError('JGD_NOT_FOUND', message, { hint: hintIfAbsent(task, backup) })
   }
-  const services = new Set(servicesOf(project ?? '', history))
-  const keys = new Set([projectKey])
-  const [secrets, volumes] = [history.flatMap((each) => each.secrets), new Set([volume])]
-  for await (const [name, file] of filesOf(all, clock)) {
-    if (!services.has(serviceOf(name))) continue
-    secrets.push(...file.secrets)
-    for (const each of file.needs.volumes ?? []) volumes.add(each)
-  }
+  if (task.as !== undefined) return restrictionsFor(task.as, volume, all)
+  const needs = record && (await needsOfProjects(all, clock)).get(record.name)
+  const services = new Set(record && servicesOf(record))
+  const keys = new Set(record && [projectKey])
   for (const each of recordsOf(all, keyspace.schedules))
     if (project && each.project === project) keys.add(keyspace.schedules.key(each.name))
-  for (const name of secrets) keys.add(keyspace.secrets.key(name))
+  for (const name of needs?.secrets ?? []) keys.add(keyspace.secrets.key(name))
   for (const { machine, name } of recordsOf(all, keyspace.volumes))
-    if (volumes.has(name)) keys.add(keyspace.volumes.key(machine, name))
+    if (name === volume || needs?.volumes.has(name)) keys.add(keyspace.volumes.key(machine, name))
   return new Map([...all].filter(([key]) => keys.has(key) || services.has(serviceOfKey(key) ?? '')))
 }
 
-const servicesOf = (project: string, history: ProjectRecord['history']): string[] =>
-  history.flatMap(({ services }) => services.map((each) => serviceNameOf(project, each)))
+/** A new volume with the data of `source` needs a record beforehand only if restricted labels limit where that data may be. */
+function restrictionsFor(
+  name: string,
+  source: string | undefined,
+  all: SavedRecords,
+): SavedRecords {
+  const record = recordsOf(all, keyspace.volumes).find((each) => each.name === source)
+  if (record?.labelRules === undefined) return new Map()
+  return new Map([[keyspace.volumes.key(nowhere, name), { ...record, name, unit: '' }]])
+}
 
 /** Files name machines by id, so a rule misses a new machine that only has the name of an old one. */
 async function noteUnknownMachines({ store, clock, notes }: Work, records: SavedRecords) {
@@ -155,8 +222,8 @@ async function restoreRecords(
     notes.push(`These projects were deployed since, and stay so: ${listNames(deployed)}`)
   const skipped = new Set<string | undefined>([
     ...services.filter(differs).map(({ value }) => value.name),
-    ...recordsOf(records, keyspace.projects).flatMap(({ name, history }) =>
-      deployed.includes(name) ? servicesOf(name, history) : [],
+    ...recordsOf(records, keyspace.projects).flatMap((project) =>
+      deployed.includes(project.name) ? servicesOf(project) : [],
     ),
   ])
   const adapted = [...records]
@@ -240,7 +307,7 @@ async function createMissing(work: Work, entries: readonly Entry[]): Promise<voi
   }
 }
 
-async function restoreVolumes(work: Work, manifest: Manifest, volumes: readonly string[]) {
+async function restoreVolumes(work: Work, { id, manifest }: Inspected, volumes: readonly string[]) {
   const { backups, volumeClient, task, notes, signal } = work
   const [restored, isOwnerOff] = [[...task.restored], task.isOwnerOff === true]
   const errors = await forEachBundle(
@@ -252,7 +319,7 @@ async function restoreVolumes(work: Work, manifest: Manifest, volumes: readonly 
         await volumeClient.upload(
           operation,
           name,
-          backups.readPart(manifest, `${name}.tar`),
+          backups.readPart(manifest, `${sourceOf(task, name)}.tar`),
           signal,
         )
       await awaitOperation(work, operation.id, signal)
@@ -262,5 +329,13 @@ async function restoreVolumes(work: Work, manifest: Manifest, volumes: readonly 
       notes.push(`${listNames(imported)}: restored on ${machine?.value.name}`)
     },
   )
-  requireNoErrors(errors, 'cannot restore', 'repeat the command with "--existing keep"')
+  requireNoErrors(errors, 'cannot restore', repeatHint(task, id))
+}
+
+/** `--existing keep` would skip a volume that was to be replaced, and `replace` would undo the writes to those that are back. */
+function repeatHint({ volume, existing }: BackupTask, id: string): string {
+  if (volume !== undefined) return 'repeat the command'
+  return existing === 'replace'
+    ? `restore each of these volumes with "--backup ${id} --volume NAME --existing replace"`
+    : `repeat the command with "--backup ${id} --existing keep"`
 }

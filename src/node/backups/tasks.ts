@@ -7,7 +7,8 @@ import { textMax } from '../../core/records/fields.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { BackupTask } from '../../core/records/schemas/backup.ts'
-import { type EventWriter, putEvent } from '../cluster-state/events.ts'
+import type { VolumeProblem } from '../../core/records/schemas/volume.ts'
+import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
   type Decision,
@@ -66,29 +67,37 @@ export async function decideEnd(
   const { sealed: _sealed, ...task } = stored.value
   const [endedMs, key] = [context.clock.wallMs(), targetKeyOf(task.url)]
   const error = cause === undefined ? undefined : problemOf(cause, 'JGD_BACKUP_INTERRUPTED')
-  const outcome = error ? `has failed: ${error.message}` : `has finished. ${task.notes.join('. ')}`
-  const then = [
-    keyspace.backupTasks.put({ ...task, endedMs, ...(error && { error }) }, 'current'),
-    putEvent(context, {
-      kind: error ? 'backup.failed' : 'backup.finished',
-      severity: error ? 'warning' : 'info',
-      message: cutText(`${describeTask(task)} ${outcome}`, textMax),
-    }),
-  ]
+  const then = [keyspace.backupTasks.put({ ...task, endedMs, ...(error && { error }) }, 'current')]
+  if (task.isDryRun !== true) then.push(putEvent(context, eventOf(task, error)))
   const target = await readLocalRecord(context.store, keyspace.backupTargets, key)
   if (target !== undefined && task.kind === 'backup' && cause !== cancelled) {
-    const { failure: _failure, ...rest } = target.value
+    const { failure: _failure, retentionFailure: earlier, ...rest } = target.value
+    const retentionFailure = task.retention ? task.retention.error : earlier
     const success = { startedMs: task.startedMs, endedMs }
     const next = error
       ? { ...rest, failure: error }
       : { ...rest, success, dueMs: await requireNextRun(rest.settings, endedMs) }
-    then.push(keyspace.backupTargets.put(next, key))
+    then.push(
+      keyspace.backupTargets.put({ ...next, ...(retentionFailure && { retentionFailure }) }, key),
+    )
   }
   const compare = [
     unchanged(stored.key, stored),
     unchanged(keyspace.backupTargets.key(key), target),
   ]
   return { value: undefined, compare, then }
+}
+
+function eventOf(task: BackupTask, error: VolumeProblem | undefined): NewEvent {
+  const notes = [...(task.warnings ?? []), ...task.notes].join('. ')
+  const problem = error ?? task.retention?.error
+  const outcome = problem ? `has failed: ${problem.message}` : `has finished. ${notes}`
+  const subject = problem === error ? describeTask(task) : `the cleanup after ${describeTask(task)}`
+  return {
+    kind: problem ? 'backup.failed' : 'backup.finished',
+    severity: problem ? 'warning' : 'info',
+    message: cutText(`${subject} ${outcome}`, textMax),
+  }
 }
 
 const actions = { backup: 'backup to', verify: 'verification of', restore: 'restore from' }

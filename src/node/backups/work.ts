@@ -82,7 +82,8 @@ async function begin(work: Work, request: OperationRequest): Promise<VolumeOpera
   }
 }
 
-const endsAttempt = (error: JangadaError): boolean =>
+/** Whether the error is one of the repository or the store, and not of the data that was read. */
+export const endsAttempt = (error: JangadaError): boolean =>
   isTransient(error) || ['JGD_BACKUP_TARGET', 'JGD_BACKUP_NO_SPACE'].includes(error.code)
 
 /** The errors of the store during an election. */

@@ -24,7 +24,7 @@ import type { EnrolContext } from '../enrol/context.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallHandler, CallMethods } from '../wire/calls.ts'
 import { backUp, verify } from './backup.ts'
-import { type Backup, Backups, backupSchema, backupsOf } from './manifests.ts'
+import { Backups, backupSchema, backupsOf, lackedBy } from './manifests.ts'
 import { restore } from './restore.ts'
 import { decideEnd, releaseOperations } from './tasks.ts'
 import { isTransient, type Work } from './work.ts'
@@ -34,15 +34,55 @@ const progressEveryMs = 1000
 /** restic tries an unreachable server for a quarter of an hour, but a client waits for the list. */
 export const listTimeoutMs = 60_000
 
+/** Bounds the response to a list. */
+const gapsMax = 256
+const clustersWithGapsMax = 8
+
 const checkList = checker(Type.Object({ sealed: Type.String(), creates: Type.Boolean() }))
 export type ListRequest = ReturnType<typeof checkList>
-export const checkBackups = checker(Type.Array(backupSchema))
+export const backupListSchema = Type.Object(
+  {
+    backups: Type.Array(backupSchema, { description: 'Of any cluster.' }),
+    unreadable: Type.Array(Type.String(), {
+      description: 'Snapshots that cannot be read. Each may be a backup, or a part of one.',
+    }),
+  },
+  { title: 'Backups' },
+)
+export type BackupList = Type.Static<typeof backupListSchema>
+export const checkBackups = checker(backupListSchema)
 
 export interface BackupWorkerOptions extends Pick<Work, 'blobs' | 'volumeClient' | 'signal'> {
   readonly core: () => { readonly store: Work['store']; readonly enrol: EnrolContext }
   readonly openRepository: OpenRepository
   readonly clock: Clock
   readonly log: Log
+}
+
+function boundedNotes(notes: readonly string[]): string[] {
+  const shown = notes.length > notesMax ? notes.slice(0, notesMax - 1) : notes
+  const more = shown === notes ? [] : [`${notes.length - shown.length} more notes are not shown`]
+  return [...shown.map((note) => cutText(note, textMax)), ...more]
+}
+
+async function listBackups(backups: Backups): Promise<BackupList> {
+  let unreadable: readonly string[] = []
+  const snapshots = await backups.repository.list((ids) => (unreadable = ids))
+  const listed = new Set([...snapshots.map(({ id }) => id), ...unreadable])
+  const all = backupsOf(snapshots)
+  const newest = all.filter((each, at) => each.clusterId !== all[at - 1]?.clusterId)
+  for (const backup of newest.slice(0, clustersWithGapsMax)) {
+    // A manifest that cannot be read must not hide the other backups.
+    const found = await backups.inspect(backup, listed).catch(() => undefined)
+    if (found === undefined) {
+      unreadable = [backup.id, ...unreadable]
+      continue
+    }
+    const missing = lackedBy(found).slice(0, gapsMax)
+    backup.gaps = { missing, leftOut: found.manifest.leftOut.slice(0, gapsMax) }
+    if (missing.length > 0) backup.state = 'partial'
+  }
+  return { backups: all, unreadable: unreadable.slice(0, gapsMax) }
 }
 
 export class BackupWorker {
@@ -61,13 +101,15 @@ export class BackupWorker {
     return { calls, streamingCalls: new Map() }
   }
 
-  async #list({ sealed, creates }: ListRequest): Promise<Backup[]> {
+  async #list({ sealed, creates }: ListRequest): Promise<BackupList> {
     const timeout = new AbortController()
     const timer = this.#options.clock.after(listTimeoutMs, () => timeout.abort())
     try {
       const repository = await this.#open(sealed, timeout.signal)
-      if (creates) await repository.create()
-      return creates ? [] : backupsOf(await repository.list())
+      if (!creates)
+        return await listBackups(new Backups(repository, this.#options.core().enrol.clusterId))
+      await repository.create()
+      return { backups: [], unreadable: [] }
     } finally {
       timer.cancel()
     }
@@ -105,8 +147,7 @@ export class BackupWorker {
     const notes: string[] = []
     const update = (fields: Partial<BackupTask>): Promise<void> =>
       this.#commit(task, stop, async (stored) => {
-        const shown = notes.slice(0, notesMax).map((note) => cutText(note, textMax))
-        const next = { ...stored.value, ...fields, notes: shown }
+        const next = { ...stored.value, ...fields, notes: boundedNotes(notes) }
         const then = sameJson(next, stored.value) ? [] : [backupTasks.put(next, 'current')]
         return { value: undefined, compare: [unchanged(stored.key, stored)], then }
       })

@@ -44,8 +44,7 @@ export interface UnitFile {
   readonly links?: readonly string[]
   /** See `ContainerUnitSpec.project`. */
   readonly project?: string
-  /** See `ContainerUnitSpec.hasPerMachineVolume`. */
-  readonly hasPerMachineVolume?: true
+  readonly otherData?: ContainerUnitSpec['otherData']
   readonly volumePolicy?: ContainerUnitSpec['volumePolicy']
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
@@ -160,11 +159,12 @@ export function toUnitFile(parsed: ParseResult): UnitFile {
   const hostPorts = hostPortsOf(parsed.spec)
   const ports = hostPorts.length > 0 && { hostPorts }
   if (parsed.spec.runsAs === 'host') {
-    const { description, needs, placement: rules } = parsed.spec
+    const { description, needs, placement: rules, otherData } = parsed.spec
     const rollout = { ...noRollout, isGlobal: rules.global }
-    return { description, isGlobal: rules.global, ...noUses, needs, ...ports, rules, rollout }
+    const file = { description, isGlobal: rules.global, ...noUses, needs, ...ports, rules, rollout }
+    return { ...file, ...(otherData && { otherData }) }
   }
-  const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
+  const { description, image, needs, secrets, blobs, placement, otherData } = parsed.spec
   const { overlay, forwardedPorts, update, registries, volumePolicy, links, project } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   const imagesToCheck = placement.architectures ? [] : registryImagesOf(parsed.spec)
@@ -175,7 +175,7 @@ export function toUnitFile(parsed: ParseResult): UnitFile {
     ...(links.length > 0 && { links }),
     ...(project !== undefined && { project }),
     ...(imagesToCheck.length > 0 && { imagesToCheck }),
-    ...(hasPerMachineVolume && { hasPerMachineVolume }),
+    ...(otherData && { otherData }),
     ...(volumePolicy && { volumePolicy }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),

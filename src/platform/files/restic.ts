@@ -6,8 +6,9 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { type ErrorCode, JangadaError } from '../../base/errors.ts'
+import { listNames } from '../../base/text/text.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
-import type { OpenRepository, RepositoryAccess } from '../../ports/files/repository.ts'
+import type { OpenRepository, Repository, RepositoryAccess } from '../../ports/files/repository.ts'
 import { requireProgram } from '../volumes/scripts.ts'
 
 const stderrCharactersMax = 16_384
@@ -18,6 +19,9 @@ const forgottenMax = 10_000
 
 /** restic 0.18 repeats a request for a quarter of an hour, even if the bucket does not exist or the keys are wrong. */
 const futileRetry = /retrying after.*(bucket does not exist|signature we calculated|access key id)/i
+
+/** restic exits with 0 although it could not delete a file. */
+const failedRemoval = /unable to remove/
 
 export interface ResticDirectories {
   /** For restic's encrypted cache. */
@@ -34,15 +38,7 @@ export const resticRepository =
     const run = (...args: readonly string[]): Promise<string> => text(stream(args))
     return {
       create: async () => void (await run('init')),
-      list: async () => {
-        type Listed = readonly { short_id: string; hostname: string; tags?: string[] }[] | null
-        const all = JSON.parse(await run('snapshots', '--json', '--no-lock')) as Listed
-        return (all ?? []).map(({ short_id: id, hostname: host, tags = [] }) => ({
-          id,
-          host,
-          tags,
-        }))
-      },
+      list: (onUnreadable) => listSnapshots(run, access, onUnreadable),
       write: async (file, { host, tags }, content) => {
         const args = [
           'backup',
@@ -62,10 +58,40 @@ export const resticRepository =
       },
       read: (file, id) => stream(['dump', '--no-lock', id, `/${file}`]),
       unlock: async () => void (await run('unlock')),
-      forget: async (ids) => void (await run('forget', '--prune', ...ids.slice(0, forgottenMax))),
+      forget: async (ids) => {
+        for (let at = 0; at < ids.length; at += forgottenMax)
+          await run('forget', ...ids.slice(at, at + forgottenMax))
+      },
+      prune: async () => void (await run('prune')),
       check: async () => void (await run('check', '--no-lock')),
     }
   }
+
+/**
+ * `restic snapshots` leaves out what it cannot load, as after a broken connection, and exits with 0. So its answer is
+ * compared with the names of the snapshots' files, from before and after: another cluster may add or delete some meanwhile.
+ */
+async function listSnapshots(
+  run: (...args: readonly string[]) => Promise<string>,
+  { url }: RepositoryAccess,
+  onUnreadable: Parameters<Repository['list']>[0],
+): ReturnType<Repository['list']> {
+  type Loaded = readonly { id: string; hostname: string; tags?: string[] }[] | null
+  const readIds = async () =>
+    new Set((await run('list', 'snapshots', '--no-lock')).match(/^[0-9a-f]{64}$/gm))
+  const shorten = (id: string): string => id.slice(0, 8)
+  const before = await readIds()
+  const loaded = (JSON.parse(await run('snapshots', '--json', '--no-lock')) as Loaded) ?? []
+  const absent = before.difference(new Set(loaded.map(({ id }) => id)))
+  const unreadable = absent.size === 0 ? [] : [...absent.intersection(await readIds())].map(shorten)
+  if (unreadable.length > 0 && onUnreadable === undefined) {
+    const message = `these snapshots of ${url} cannot be read: ${listNames(unreadable)}`
+    const hint = 'try again. If they stay, see "restic check". A restore can go on with --backup ID'
+    throw new JangadaError('JGD_BACKUP_TARGET', message, { hint })
+  }
+  if (unreadable.length > 0) onUnreadable?.(unreadable)
+  return loaded.map(({ id, hostname: host, tags = [] }) => ({ id: shorten(id), host, tags }))
+}
 
 /** Standard input, or a file in the working directory. */
 type Input = Partial<{ stdin: Bytes; file: string; content: Uint8Array }>
@@ -75,7 +101,10 @@ interface Call extends ResticDirectories {
   readonly signal: AbortSignal
 }
 
-/** Yields the standard output, and ends without an error only if restic has succeeded and has got all of `input`. */
+/**
+ * Yields the standard output, and ends without an error only if restic has succeeded and has got all of `input`. An error of
+ * the input comes before that of restic, which may only be its consequence.
+ */
 async function* runRestic(call: Call, args: readonly string[], input: Input = {}): Bytes {
   const { access, signal } = call
   await requireProgram('restic', 'restic')
@@ -97,11 +126,13 @@ async function* runRestic(call: Call, args: readonly string[], input: Input = {}
     child.stderr.on('data', (more) => (stderr = `${stderr}${more}`.slice(-stderrCharactersMax)))
     child.stderr.on('data', () => futileRetry.test(stderr) && stop())
     const ended = once(child, 'close').catch(() => [undefined])
-    const written = pipeline(input.stdin ?? [], child.stdin).catch((error: unknown) => ({ error }))
+    const source = watched(input.stdin)
+    const written = pipeline(source.chunks, child.stdin).catch((error: unknown) => ({ error }))
     try {
       yield* child.stdout
       const [code] = (await ended) as [unknown]
-      if (code !== 0) throw failureOf(access, args[0], stderr)
+      if (source.errors.length > 0) throw source.errors[0]
+      if (code !== 0 || failedRemoval.test(stderr)) throw failureOf(access, args[0], stderr)
       const failure = await written
       if (failure !== undefined) throw failure.error
     } finally {
@@ -111,6 +142,20 @@ async function* runRestic(call: Call, args: readonly string[], input: Input = {}
   } finally {
     await rm(cwd, { recursive: true, force: true })
   }
+}
+
+/** Tells an error of the input from one of the pipe. A pipe that breaks only ends `chunks`. */
+function watched(input: Bytes | undefined): { chunks: Bytes; errors: readonly unknown[] } {
+  const errors: unknown[] = []
+  async function* chunks(): Bytes {
+    try {
+      yield* input ?? []
+    } catch (error) {
+      errors.push(error)
+      throw error
+    }
+  }
+  return { chunks: chunks(), errors }
 }
 
 /** Writes the files for ssh into `cwd`. ssh trusts only the given host keys, and reads no configuration. */

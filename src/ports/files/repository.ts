@@ -24,11 +24,14 @@ export interface RepositorySnapshot {
 
 export interface Repository {
   create(): Promise<void>
-  /** Like `read` and `check`, it writes nothing, not even a lock. */
-  list(): Promise<readonly RepositorySnapshot[]>
+  /**
+   * All snapshots. If some exist but cannot be read, it rejects with JGD_BACKUP_TARGET, unless `onUnreadable` takes their
+   * ids. Like `read` and `check`, it writes nothing, not even a lock.
+   */
+  list(onUnreadable?: (ids: readonly string[]) => unknown): Promise<readonly RepositorySnapshot[]>
   /**
    * Resolves with the id of a new snapshot. If `content` throws, or this process dies, the snapshot may still be stored,
-   * with the file cut short. That cannot happen to a `Uint8Array`.
+   * with the file cut short. That cannot happen to a `Uint8Array`. If `content` throws, this rejects with that error.
    */
   write(
     file: string,
@@ -38,8 +41,10 @@ export interface Repository {
   read(file: string, id: string): Bytes
   /** Removes the locks of dead processes on this machine, and all that are older than half an hour. */
   unlock(): Promise<void>
-  /** Deletes these snapshots, and the data that no other has. */
+  /** Deletes these snapshots, in any order. Rejects unless all are gone. */
   forget(ids: readonly string[]): Promise<void>
+  /** Deletes the data that no snapshot has. Rejects if some of it cannot be deleted. */
+  prune(): Promise<void>
   /** Checks that the data of all snapshots exists, without reading it. Also rejects with JGD_BACKUP_DAMAGED. */
   check(): Promise<void>
 }

@@ -1,16 +1,16 @@
 /** Which backups stay. */
 import t from 'tap'
-import { keptBackups } from '../../../src/core/backups/retention.ts'
+import { retentionOf } from '../../../src/core/backups/retention.ts'
 
 const nothing = { last: 0, daily: 0, weekly: 0, monthly: 0 }
 
-/** A time that ends with `?` is that of a partial backup. */
+/** The times are in the order in which the backups were made. A time that ends with `?` is that of a partial backup. */
 function kept(times: readonly string[], keep: Partial<typeof nothing>): string[] {
-  const all = times.map((time) => {
+  const all = times.map((time, revision) => {
     const startedMs = Date.parse(`${time.replace('?', '')}:00Z`)
-    return { time, startedMs, isComplete: !time.endsWith('?') }
+    return { time, revision, startedMs, isPartial: time.endsWith('?'), contents: [] }
   })
-  return [...keptBackups(all, { ...nothing, ...keep })].map(({ time }) => time).toSorted()
+  return [...retentionOf(all, { ...nothing, ...keep }).kept].map(({ time }) => time).toSorted()
 }
 
 void t.test('the last backup of each day, week and month stays', async (t) => {
@@ -28,4 +28,24 @@ void t.test('partial backups displace no complete one, and go when one is newer'
   const times = ['2027-03-01T03', '2027-03-02T03?', '2027-03-03T03?', '2027-03-04T03?']
   t.same(kept(times, { daily: 2 }), ['2027-03-01T03', '2027-03-03T03?', '2027-03-04T03?'])
   t.same(kept([...times, '2027-03-05T03'], { daily: 2 }), ['2027-03-01T03', '2027-03-05T03'])
+})
+
+void t.test('a backup with a time in the future does not displace later ones', async (t) => {
+  const times = ['2099-01-01T03', '2027-03-01T03', '2027-03-02T03']
+  t.same(kept(times, { last: 2 }), ['2027-03-01T03', '2027-03-02T03'])
+})
+
+void t.test('the newest backup with each of the contents stays, even a partial one', async (t) => {
+  const all = [['a', 'b'], ['a', 'b'], ['a', 'c'], ['a'], ['a']].map((contents, revision) => ({
+    revision,
+    startedMs: revision,
+    isPartial: revision === 2,
+    contents,
+  }))
+  const { kept: stay, lastWith } = retentionOf(all, nothing)
+  t.same(
+    [...stay].map(({ revision }) => revision),
+    [4, 2, 1],
+  )
+  t.same([...lastWith.values()], [['c'], ['b']])
 })

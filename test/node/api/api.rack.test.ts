@@ -157,7 +157,7 @@ await t.test('backups', async (t) => {
   const keep = { last: 1, daily: 0, weekly: 0, monthly: 0 }
   const settings = { cron: '0 0 1 6 *', timeZone: 'UTC', keep, volumes: [], excluded: [] }
   await api.call('addBackupTarget', { body: { source, settings } })
-  t.same(await api.call('listBackups', { body: { source } }), { backups: [] })
+  t.same(await api.call('listBackups', { body: { source } }), { backups: [], unreadable: [] })
   await api.call('startBackupTask', { body: { source, request: { kind: 'backup' } } })
   await api.call('cancelBackupTask')
   t.match(await api.call('getBackupStatus'), {

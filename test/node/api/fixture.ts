@@ -159,7 +159,7 @@ export async function makeNode(
       store: () => store,
       connect: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'this test has one node')),
     }),
-    listBackups: async () => [],
+    listBackups: async () => ({ backups: [], unreadable: [] }),
     readBoots: async () => ({ wallMs: 0, boots: [] }),
     sendWakeOnLanFrom: async () => [],
     autoscalers: {

@@ -52,7 +52,11 @@ void t.test('backups run on their schedule, stop only what has no pool, and expi
   const ids: string[] = []
   while (ids.length < 3) {
     const task = await f.untilTask(cluster, ({ id, endedMs }) => !!endedMs && !ids.includes(id))
-    t.match(task.notes, [/^Backup \w+ is complete$/, /^The units of files were stopped for /])
+    t.match(task.notes, [
+      /^Backup \w+ is complete$/,
+      /^Left out: cache /,
+      /^The units of files were stopped for /,
+    ])
     ids.push(task.id)
   }
   t.equal(f.backupsIn(cluster).length, 2)
@@ -141,8 +145,8 @@ void t.test('a partial or failed backup is no success, and raises alerts', async
     message: /^backup \w+ is partial, and lacks data: /,
   })
   t.match(f.backupsIn(cluster), [
-    { isComplete: false, volumes: 1 },
-    { isComplete: true, volumes: 2 },
+    { state: 'partial', volumes: 1 },
+    { state: 'complete', volumes: 2 },
   ])
   t.notOk(f.newestManifest(cluster).parts['data.tar'], 'no manifest names the stream that was cut')
   const verified = await f.runTask(cluster, { kind: 'verify' })
@@ -164,7 +168,7 @@ void t.test('a partial or failed backup is no success, and raises alerts', async
   t.same((await f.alertsOf(cluster)).toSorted(), ['JangadaBackupFailed', 'JangadaBackupOverdue'])
   cluster.repositories.failure = () => undefined
   await f.backUp(cluster)
-  t.match(f.backupsIn(cluster), { length: 1, 0: { isComplete: true } })
+  t.match(f.backupsIn(cluster), { length: 1, 0: { state: 'complete' } })
   const [target] = (await f.statusOf(cluster)).targets
   t.match(target, { failure: undefined, dueMs: Date.parse('2026-01-02T03:00Z') })
 })

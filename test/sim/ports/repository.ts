@@ -15,8 +15,19 @@ export class SimulatedRepositories {
   readonly all = new Map<string, StoredRepository>()
   /** The time that each call takes. */
   callMs = 20
+  /** The ids of the snapshots that a list cannot load. */
+  readonly unreadable = new Set<string>()
   /** The error of a call, if it fails. `file` is empty except for `write` and `read`. */
   failure: (call: string, machine: string, file: string) => ErrorCode | undefined = () => undefined
+
+  #readableOf(all: RepositorySnapshot[], onUnreadable: ((ids: string[]) => unknown) | undefined) {
+    const ids = all.map(({ id }) => id).filter((id) => this.unreadable.has(id))
+    if (ids.length === 0) return all
+    if (onUnreadable === undefined)
+      throw new JangadaError('JGD_BACKUP_TARGET', `${ids.join()} cannot be read`)
+    onUnreadable(ids)
+    return all.filter(({ id }) => !ids.includes(id))
+  }
 
   connect(machine: string, clock: Clock): OpenRepository {
     return ({ url, passphrase }, signal) => {
@@ -38,8 +49,14 @@ export class SimulatedRepositories {
           if (this.all.has(url)) throw new JangadaError('JGD_BACKUP_TARGET', `${url} exists`)
           this.all.set(url, { passphrase, lastId: 0, snapshots: [] })
         },
-        list: async () =>
-          (await open('list')).snapshots.map(({ id, host, tags }) => ({ id, host, tags })),
+        list: async (onUnreadable) => {
+          const all = (await open('list')).snapshots.map(({ id, host, tags }) => ({
+            id,
+            host,
+            tags,
+          }))
+          return this.#readableOf(all, onUnreadable)
+        },
         write: async (file, about, content) => {
           const [repository, chunks] = [await open('write', file), [] as Uint8Array[]]
           const id = (repository.lastId += 1).toString(16).padStart(8, '0')
@@ -58,6 +75,7 @@ export class SimulatedRepositories {
           const repository = await open('forget')
           repository.snapshots = repository.snapshots.filter(({ id }) => !ids.includes(id))
         },
+        prune: async () => void (await open('prune')),
         check: async () => void (await open('check')),
       }
     }

@@ -1,5 +1,6 @@
 /** The records of backups. `docs/backup.md` describes what users see. */
 import * as Type from 'typebox'
+import { omissionReasons } from '../../../base/backups/omissions.ts'
 import { count, hexId, text, timeMs, version } from '../fields.ts'
 import { scheduleSettingsSchema, scheduleStatusSchema } from './schedule.ts'
 import { volumeName, volumeProblemSchema } from './volume.ts'
@@ -12,6 +13,11 @@ const kept = Type.Integer({ minimum: 0, maximum: 1000 })
 const patterns = Type.Array(Type.String({ maxLength: 255 }), { maxItems: 64 })
 /** A `RepositoryAccess`, encrypted for the CA's key, in base64. */
 const sealed = Type.String({ maxLength: 65_536 })
+
+export const omissionSchema = Type.Object({
+  name: Type.String({ description: '`VOLUME`, or `SERVICE:PATH`.' }),
+  reason: Type.Enum(omissionReasons),
+})
 
 export const backupSettingsSchema = Type.Object({
   ...Type.Pick(scheduleSettingsSchema, ['cron', 'timeZone']).properties,
@@ -36,21 +42,29 @@ export const backupTargetSchema = Type.Object({
   sealed,
   activeSinceMs: timeMs,
   ...Type.Pick(scheduleStatusSchema, ['checkedMs', 'handledRanges']).properties,
-  /** The first scheduled time after the last complete backup, or after `activeSinceMs`. */
+  /** The first scheduled time after the last successful backup, or after `activeSinceMs`. */
   dueMs: timeMs,
   success: Type.Optional(Type.Object({ startedMs: timeMs, endedMs: timeMs })),
   /** Why the last backup has failed. */
   failure: Type.Optional(volumeProblemSchema),
+  /** Why old backups were not removed at the last attempt. */
+  retentionFailure: Type.Optional(volumeProblemSchema),
 })
 export type BackupTarget = Type.Static<typeof backupTargetSchema>
 
 export const backupRequestSchema = Type.Object({
   kind: Type.Enum(['backup', 'verify', 'restore']),
   backup: Type.Optional(
-    Type.String({ maxLength: 64, description: 'By default the newest complete backup.' }),
+    Type.String({ maxLength: 64, description: 'By default the newest one for the request.' }),
   ),
   project: Type.Optional(Type.String({ maxLength: 64, description: 'Restores only this.' })),
   volume: Type.Optional(Type.With(volumeName, { description: 'Restores only this.' })),
+  as: Type.Optional(
+    Type.With(volumeName, { description: 'The volume that gets the data of `volume`.' }),
+  ),
+  isDryRun: Type.Optional(
+    Type.Boolean({ description: 'A restore only chooses its backup and checks the request.' }),
+  ),
   existing: Type.Optional(
     Type.Enum(['keep', 'replace'], {
       description: 'Without it, a restore that meets existing volumes changes nothing.',
@@ -82,6 +96,10 @@ export const backupTaskSchema = Type.Object({
   restored: Type.Array(volumeName),
   /** What the operator should know. */
   notes: Type.Array(text, { maxItems: notesMax }),
+  /** The backups that were passed over when `backup` was chosen. */
+  warnings: Type.Optional(Type.Array(text, { maxItems: notesMax })),
+  /** Present once a backup has tried to remove old ones. */
+  retention: Type.Optional(Type.Object({ error: Type.Optional(volumeProblemSchema) })),
   endedMs: Type.Optional(timeMs),
   error: Type.Optional(volumeProblemSchema),
 })

@@ -229,6 +229,9 @@ export const volumeSchema = Type.Object({
 })
 export type VolumeRecord = Type.Static<typeof volumeSchema>
 
+/** No image is expected to declare more volumes. A unit's state lists only the first ones. */
+export const anonymousVolumePathsMax = 16
+
 /** `/jangada/states/MACHINE/UNIT`: the last unit state that the machine's agent reported. */
 export const unitStateSchema = Type.Object({
   v: version,
@@ -277,6 +280,8 @@ export const unitStateSchema = Type.Object({
   oldContainerServes: Type.Optional(Type.Literal(true)),
   /** The running container has a volume. The unit's file does not show a volume that the image declares. */
   hasVolume: Type.Optional(Type.Literal(true)),
+  /** The paths at which the container has volumes without a name. They stay while the unit has no container. */
+  anonymousVolumePaths: Type.Optional(Type.Array(text, { maxItems: anonymousVolumePathsMax })),
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**

@@ -21,7 +21,13 @@ import { unknownPath, writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
 import { isReportedDevice } from '../../../base/machines/devices.ts'
-import { isVolumeName, localVolumesOf, normalizeTarget, volumesMax } from './volumes.ts'
+import {
+  driverVolumesOf,
+  isVolumeName,
+  localVolumesOf,
+  normalizeTarget,
+  volumesMax,
+} from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
 
@@ -43,6 +49,7 @@ export interface RunLine {
   readonly needs: Needs
   /** See `writableDataPathsOf`. A part of a path that depends on the machine is `…`. */
   readonly dataPaths: readonly string[]
+  readonly driverVolumes: readonly string[]
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
    * submitted unit.
@@ -101,6 +108,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     architecture: draft.architecture,
     needs: needsOf(draft),
     dataPaths: writableDataPathsOf(draft.hostConfig),
+    driverVolumes: driverVolumesOf(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,
     shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,

@@ -51,3 +51,19 @@ export const mountTargetsOf = ({ Binds = [], Mounts = [], Tmpfs = {} }: HostConf
     ...Mounts.map(({ Target }) => Target),
     ...Object.keys(Tmpfs),
   ].map(normalizeTarget)
+
+/** The named volumes that have another driver than `local`, or driver options. The cluster cannot copy them. */
+export function driverVolumesOf({
+  Binds = [],
+  Mounts = [],
+  VolumeDriver = '',
+}: HostConfig): string[] {
+  const sources = Binds.map((bind) => bind.split(':')[0] ?? '')
+  const fromBinds = isLocal(VolumeDriver) ? [] : sources.filter((each) => !each.startsWith('/'))
+  const fromMounts = Mounts.flatMap(({ Type, Source, VolumeOptions }) => {
+    const { Name: driver = '', Options = {} } = VolumeOptions?.DriverConfig ?? {}
+    const isPlain = isLocal(driver) && Object.keys(Options).length === 0
+    return Type !== 'volume' || !Source || isPlain ? [] : Source
+  })
+  return [...new Set([...fromBinds, ...fromMounts])]
+}

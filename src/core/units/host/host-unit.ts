@@ -5,9 +5,10 @@
  */
 import { parseArchitecture } from '../../../base/machines/architecture.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
-import { type Needs, noNeeds } from '../../../base/units/resources.ts'
+import { noNeeds } from '../../../base/units/resources.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import { readExclusions } from '../sections/exclusions.ts'
+import { readOtherData } from '../other-data.ts'
 import { readFencing } from '../sections/fencing.ts'
 import { groupKeys, readChoice, readGroup } from '../sections/group.ts'
 import { withCurrentKeyNames } from '../sections/ignored-keys.ts'
@@ -26,7 +27,7 @@ import {
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
 import { writableDataPathsOf } from '../data-paths.ts'
-import { isVolumeName, localVolumesOf, volumesMax } from '../docker/volumes.ts'
+import { driverVolumesOf, isVolumeName, localVolumesOf, volumesMax } from '../docker/volumes.ts'
 import { findMounts } from './mounts.ts'
 import { readUntiedPaths, withHostPaths } from '../sections/host-paths.ts'
 import { isSystemdKey, systemdKeys } from '../sections/systemd-keys.ts'
@@ -95,17 +96,17 @@ export function readHostUnit(
     ),
     activates: readActivatedUnit(options, name, type, report),
     dependencies: readDependencies(options, name, diagnostics),
-    needs: readNeeds(options, readData(options, { ...name, placement }, diagnostics), report),
+    ...readData(options, { ...name, placement }, diagnostics),
     placement,
   }
 }
 
-/** The volumes and host paths of the unit's containers. */
+/** The unit's needs, with the volumes and host paths of its containers. */
 function readData(
   options: readonly LocatedOption[],
   unit: ParsedUnitName & Pick<HostUnitSpec, 'placement'>,
   diagnostics: Diagnostics,
-): Needs {
+): Pick<HostUnitSpec, 'needs' | 'otherData'> {
   const found = findMounts(options, (specifier) => expandUnitName(specifier, unit))
   const names = new Set(found.flatMap(({ mounts }) => localVolumesOf(mounts)))
   const volumes = [...names].filter(isVolumeName).slice(0, volumesMax)
@@ -113,7 +114,17 @@ function readData(
   const dataPaths = found.flatMap(({ mounts }) => writableDataPathsOf(mounts))
   const line = found.find(({ mounts }) => writableDataPathsOf(mounts).length > 0)?.line ?? 0
   const untied = readUntiedPaths(options, unit, diagnostics.error)
-  return withHostPaths({ needs, dataPaths }, { ...unit, ...untied, line }, options, diagnostics)
+  const tied = withHostPaths(
+    { needs, dataPaths },
+    { ...unit, ...untied, line },
+    options,
+    diagnostics,
+  )
+  const driverVolumes = found.flatMap(({ mounts }) => driverVolumesOf(mounts))
+  return {
+    needs: readNeeds(options, tied, diagnostics.error),
+    ...readOtherData({ dataPaths, driverVolumes }, untied),
+  }
 }
 
 function checkKey(

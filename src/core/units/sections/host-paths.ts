@@ -22,16 +22,21 @@ export function readUntiedPaths(
   options: readonly LocatedOption[],
   unit: ParsedUnitName,
   report: Report,
-): Pick<ContainerUnitSpec, 'untiedPaths'> {
-  const untiedPaths = hostPathKeys
-    .flatMap((key) => valuesOfKey(options, 'X-Fleet', key))
-    .flatMap((option) => {
+): Pick<ContainerUnitSpec, 'untiedPaths' | 'disposablePaths'> {
+  const pathsOf = (key: (typeof hostPathKeys)[number]): string[] =>
+    valuesOfKey(options, 'X-Fleet', key).flatMap((option) => {
       const paths = valuesOf(option, unit, report) ?? []
       if (paths.some((path) => !path.startsWith('/')))
         report(option.line, `${option.name}=: expected absolute paths of the machine`)
       return paths
     })
-  return untiedPaths.length === 0 ? {} : { untiedPaths }
+  const sharedPaths = pathsOf('SharedPaths')
+  const disposablePaths = pathsOf('DisposablePaths')
+  const untiedPaths = [...sharedPaths, ...disposablePaths]
+  return {
+    ...(untiedPaths.length > 0 && { untiedPaths }),
+    ...(disposablePaths.length > 0 && { disposablePaths }),
+  }
 }
 
 /** The paths that are neither shared nor disposable. */

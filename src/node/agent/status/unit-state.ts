@@ -3,7 +3,10 @@ import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { healthAllowsTraffic } from '../../../base/units/serving.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import {
+  anonymousVolumePathsMax,
+  type UnitStateRecord,
+} from '../../../core/records/schemas/unit.ts'
 import { containerAddressesMax } from '../../../core/records/schemas/overlay.ts'
 
 export interface StateContext {
@@ -32,13 +35,20 @@ export function stateOf(
   const addresses = (
     unitState.addresses ?? (isContainerStateUnknown ? lastReported?.addresses : undefined)
   )?.slice(0, containerAddressesMax)
+  // `KeepAnonymousVolumes=` keeps the data of a unit that does not run, so only a running container says that there is none.
+  const { anonymousVolumePaths: seenPaths, ...rest } = unitState
+  const paths = seenPaths ?? (rest.sub === 'running' ? [] : lastReported?.anonymousVolumePaths)
+  const anonymousVolumePaths = (paths ?? [])
+    .slice(0, anonymousVolumePathsMax)
+    .map((path) => path.slice(0, textMax))
   return {
     v: 1,
     unit,
     machine,
     generation: history?.generation ?? placed?.generation ?? lastReported?.generation ?? 0,
     hash: history?.hash ?? placed?.hash ?? lastReported?.hash ?? '',
-    ...unitState,
+    ...rest,
+    ...(anonymousVolumePaths.length > 0 && { anonymousVolumePaths }),
     ...(staysNotReady && { isNotReady: true }),
     image: unitState.image.slice(0, textMax),
     message: unitState.message.slice(0, textMax),

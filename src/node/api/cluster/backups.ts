@@ -6,9 +6,9 @@ import { globMatcher } from '../../../base/text/glob.ts'
 import { backupTargets, backupTasks, machines } from '../../../core/records/keyspace.ts'
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import * as schemas from '../../../core/records/schemas/backup.ts'
-import { isChosen } from '../../backups/backup.ts'
-import { backupSchema } from '../../backups/manifests.ts'
+import { readCoverage } from '../../backups/coverage.ts'
 import * as tasks from '../../backups/tasks.ts'
+import { backupListSchema } from '../../backups/worker.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
@@ -60,6 +60,7 @@ const targetSchema = namedSchema('BackupTarget', 'A repository to which the clus
     'dueMs',
     'success',
     'failure',
+    'retentionFailure',
   ]).properties,
 })
 const taskSchema = namedSchema('BackupTask', 'It has ended when it has `endedMs`.', {
@@ -73,7 +74,7 @@ const statusSchema = namedSchema('BackupStatus', 'The targets, and the running o
 const addedSchema = namedSchema('AddedBackupTarget', 'What a backup to the target will do.', {
   target: targetSchema,
   volumes: strings('The volumes that a backup has now.'),
-  hostPaths: strings('The units that keep data in host paths, which no backup has.'),
+  leftOut: list(schemas.omissionSchema, 'All other data that the units keep.'),
   stops: list(
     Type.Object({ units: list(string()), bytes: Type.Optional(Type.Number()) }),
     'These units have no pool, and stop while their machine copies `bytes`.',
@@ -81,7 +82,8 @@ const addedSchema = namedSchema('AddedBackupTarget', 'What a backup to the targe
 })
 export type AddedBackupTarget = Shape<typeof addedSchema>
 
-const backupsSchema = namedSchema('Backups', 'Of any cluster.', { backups: list(backupSchema) })
+export type BackupRow = Shape<typeof backupListSchema>['backups'][number]
+
 const taskBody = Type.Object({ source: sourceSchema, request: schemas.backupRequestSchema })
 
 export const backupRoutes = (context: ApiContext): Route[] => [
@@ -123,12 +125,12 @@ export const backupRoutes = (context: ApiContext): Route[] => [
       operationId: 'listBackups',
       summary: 'Lists the backups in a repository, the newest first',
       body: Type.Object({ source: sourceSchema }),
-      responses: { 200: backupsSchema },
+      responses: { 200: backupListSchema },
     },
     handler: async ({ body }) => {
       const { place, voters } = await resolve(context, body.source)
       const request = { sealed: place.sealed, creates: false }
-      return { backups: await context.listBackups(voters[0] ?? '', request) }
+      return context.listBackups(voters[0] ?? '', request)
     },
   }),
 ]
@@ -168,6 +170,10 @@ const startTask = (context: ApiContext, body: Type.Static<typeof taskBody>) =>
     const { source, request } = withKnownFields(taskBody, body)
     if (request.project !== undefined && request.volume !== undefined)
       throw badRequest('give either a project or a volume')
+    if (request.as !== undefined && request.volume === undefined)
+      throw badRequest('another name needs a volume', 'give --volume NAME with --as')
+    if (request.isDryRun === true && request.kind !== 'restore')
+      throw badRequest('only a restore has a dry run')
     // Backups go only to the cluster's own targets.
     const from = request.kind === 'backup' ? { url: source.url } : source
     const { place, guard } = await resolve(context, from)
@@ -255,11 +261,12 @@ async function addTarget(context: ApiContext, source: BackupSource, given: schem
     const found = all.find(({ value }) => value.url === source.url)
     if (found === undefined && all.length >= schemas.backupTargetsMax)
       throw new JangadaError('JGD_TOO_MANY', `the limit is ${schemas.backupTargetsMax} targets`)
-    const { success, failure } = found?.value ?? {}
+    const { success, failure, retentionFailure } = found?.value ?? {}
     const activeSinceMs = clock.wallMs()
     const value: schemas.BackupTarget = {
       ...{ v: 1, ...place, settings, activeSinceMs, handledRanges: [] },
       ...{ ...(success && { success }), ...(failure && { failure }) },
+      ...(retentionFailure && { retentionFailure }),
       dueMs: await requireNextRun(settings, activeSinceMs),
     }
     const [key, message] = [tasks.targetKeyOf(source.url), `backups go to ${source.url}`]
@@ -285,8 +292,7 @@ const removeTarget = (context: ApiContext, url: string): Promise<void> =>
 
 async function planBackup(context: ApiContext, settings: schemas.BackupSettings) {
   const { model } = await readVolumeModel(context)
-  const all = model.records.volumes.map(({ value }) => value)
-  const volumes = all.flatMap(({ name }) => (isChosen(settings, name) ? name : []))
+  const { volumes, leftOut } = await readCoverage(context, settings)
   const bundles = new Map(
     volumes.map((name) => model.situationOf(name)).map((each) => [each.records[0], each]),
   )
@@ -302,6 +308,5 @@ async function planBackup(context: ApiContext, settings: schemas.BackupSettings)
       () => ({ units }),
     )
   })
-  const hostPaths = all.flatMap(({ paths, unit }) => (paths?.length ? unit : []))
-  return { volumes, hostPaths, stops: await Promise.all(stops) }
+  return { volumes, leftOut, stops: await Promise.all(stops) }
 }

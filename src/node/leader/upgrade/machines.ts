@@ -128,7 +128,8 @@ export async function findUnitVolume(
   for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
     const unit = await readUnit(store, value.unit)
     if (unit === undefined) continue
-    const { needs, hasPerMachineVolume } = unitFileOf(unit.value)
+    const { needs, otherData = [] } = unitFileOf(unit.value)
+    const hasPerMachineVolume = otherData.some(({ reason }) => reason === 'per-machine')
     const volume = hasPerMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]
     if (volume !== undefined) return volume
   }

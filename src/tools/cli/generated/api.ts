@@ -158,8 +158,20 @@ export interface AddedBackupTarget {
   target: BackupTarget
   /** The volumes that a backup has now. */
   volumes: readonly string[]
-  /** The units that keep data in host paths, which no backup has. */
-  hostPaths: readonly string[]
+  /** All other data that the units keep. */
+  leftOut: readonly {
+    /** `VOLUME`, or `SERVICE:PATH`. */
+    name: string
+    reason:
+      | 'removed-machine'
+      | 'anonymous'
+      | 'host-path'
+      | 'uploaded'
+      | 'driver'
+      | 'per-machine'
+      | 'disposable'
+      | 'excluded'
+  }[]
   /** These units have no pool, and stop while their machine copies `bytes`. */
   stops: readonly {
     units: readonly string[]
@@ -454,10 +466,30 @@ export interface Backup {
   id: string
   clusterId: string
   startedMs: number
-  isComplete: boolean
+  /** Orders the backups of one cluster. */
+  revision: number
+  /** `limited`: units keep data that no backup can have, and that is not excluded. `partial`: something could not be read. */
+  state: 'complete' | 'limited' | 'partial'
   volumes: number
   /** Before compression and deduplication. */
   bytes: number
+  /** What it lacks, up to 256 of each. Only for the newest backup of a cluster. */
+  gaps?: {
+    missing: readonly string[]
+    leftOut: readonly {
+      /** `VOLUME`, or `SERVICE:PATH`. */
+      name: string
+      reason:
+        | 'removed-machine'
+        | 'anonymous'
+        | 'host-path'
+        | 'uploaded'
+        | 'driver'
+        | 'per-machine'
+        | 'disposable'
+        | 'excluded'
+    }[]
+  }
 }
 
 /** A target of this cluster needs only `url`. */
@@ -572,6 +604,14 @@ export interface BackupTarget {
     /** @maxLength 1024 */
     hint?: string
   }
+  retentionFailure?: {
+    /** @maxLength 1024 */
+    code: string
+    /** @maxLength 1024 */
+    message: string
+    /** @maxLength 1024 */
+    hint?: string
+  }
 }
 
 /** It has ended when it has `endedMs`. */
@@ -580,7 +620,7 @@ export interface BackupTask {
   id: string
   kind: 'backup' | 'verify' | 'restore'
   /**
-   * By default the newest complete backup.
+   * By default the newest one for the request.
    * @maxLength 64
    */
   backup?: string
@@ -594,6 +634,13 @@ export interface BackupTask {
    * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
    */
   volume?: string
+  /**
+   * The volume that gets the data of `volume`.
+   * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
+   */
+  as?: string
+  /** A restore only chooses its backup and checks the request. */
+  isDryRun?: boolean
   /** Without it, a restore that meets existing volumes changes nothing. */
   existing?: 'keep' | 'replace'
   /** The lost machines with existing volumes are switched off. */
@@ -614,6 +661,18 @@ export interface BackupTask {
   restored: readonly string[]
   /** @maxItems 32 */
   notes: readonly string[]
+  /** @maxItems 32 */
+  warnings?: readonly string[]
+  retention?: {
+    error?: {
+      /** @maxLength 1024 */
+      code: string
+      /** @maxLength 1024 */
+      message: string
+      /** @maxLength 1024 */
+      hint?: string
+    }
+  }
   /** @min 0 */
   endedMs?: number
   error?: {
@@ -626,9 +685,11 @@ export interface BackupTask {
   }
 }
 
-/** Of any cluster. */
 export interface Backups {
+  /** Of any cluster. */
   backups: readonly Backup[]
+  /** Snapshots that cannot be read. Each may be a backup, or a part of one. */
+  unreadable: readonly string[]
 }
 
 /** Whether the cluster has a blob. */
@@ -3897,7 +3958,7 @@ export interface StartBackupTaskRequest {
   request: {
     kind: 'backup' | 'verify' | 'restore'
     /**
-     * By default the newest complete backup.
+     * By default the newest one for the request.
      * @maxLength 64
      */
     backup?: string
@@ -3911,6 +3972,13 @@ export interface StartBackupTaskRequest {
      * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
      */
     volume?: string
+    /**
+     * The volume that gets the data of `volume`.
+     * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
+     */
+    as?: string
+    /** A restore only chooses its backup and checks the request. */
+    isDryRun?: boolean
     /** Without it, a restore that meets existing volumes changes nothing. */
     existing?: 'keep' | 'replace'
     /** The lost machines with existing volumes are switched off. */

@@ -1,6 +1,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { confirmOffCommand, shellSafeMachineName } from '../../../base/machines/argument.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
 import type { LeaveResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
@@ -9,6 +10,7 @@ import { countText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
+import { volumesText } from '../volumes/operation.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
 import { drainVolumeOptions } from './drain-volumes.ts'
 import { machinePositional } from './machine-positional.ts'
@@ -82,6 +84,7 @@ async function drainAndRemove(
   }
   // Read the volumes before the machine leaves, because its node may be the one that answers these requests.
   const { volumes } = await node.listVolumes()
+  environment.stderr(abandonedLines(volumes, machine))
   const response = await removeMachine(args, node, machine, {
     force,
     ...(args['confirm-off'] === true && { isOff: true }),
@@ -98,6 +101,18 @@ async function drainAndRemove(
   if (!response.isDone) setExitCode(1)
 }
 
+/** Warns of the volumes that no other machine has. */
+function abandonedLines(volumes: readonly VolumeRow[], machine: string): string[] {
+  const names = volumes
+    .filter((each) => each.machine === machine || each.machineName === machine)
+    .filter(({ name, copies }) => !isHostPathsVolume(name) && !copies?.standbys.length)
+    .map(({ name }) => name)
+  if (names.length === 0) return []
+  return [
+    `warning: only ${machine} has ${volumesText(names)}. Without it, new backups lack that data`,
+  ]
+}
+
 /** Lists the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
 function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse): string[] {
   const left = volumes.filter(({ machine }) => machine === id)
@@ -110,6 +125,7 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse
     ...(left.some(({ copies }) => copies?.standbys.length)
       ? ['next, to continue with a copy: jangada volume failover VOLUME']
       : []),
+    'next, to continue with a backup: jangada backup restore --volume VOLUME',
     'next, to start such a unit elsewhere with an empty volume: jangada volume forget VOLUME',
   ]
 }

@@ -1,19 +1,29 @@
 /** `jangada backup`. The cluster does the work; the commands only begin it and show its progress. */
 import type { InferredOptionTypes } from 'yargs'
+import { omissionLines } from '../../../base/backups/omissions.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { cronWarnings, utcText } from '../../../base/units/schedules.ts'
 import type {
   AddedBackupTarget,
+  BackupRow,
   BackupSource,
   BackupTaskRow,
 } from '../../../node/api/cluster/backups.ts'
-import { readSecret } from '../cluster/prompt.ts'
+import { confirm, readSecret } from '../cluster/prompt.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { agoText, countText, durationText, sizeText } from '../format.ts'
 import { followWork } from '../jobs/progress.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { choice, repeatableText, tableOptions, text, wholeNumber, word } from '../options.ts'
+import {
+  choice,
+  repeatableText,
+  tableOptions,
+  text,
+  wholeNumber,
+  word,
+  yesOption,
+} from '../options.ts'
 import { printJson, printResult, printTable } from '../output.ts'
 import { ownerOption } from '../volumes/changes.ts'
 import { copyBytesPerMs } from '../volumes/operation.ts'
@@ -23,7 +33,7 @@ const restartMs = 3000
 
 const targetHelp = 'DIRECTORY, s3://BUCKET[/PATH] or sftp://USER@HOST[:PORT]/DIRECTORY'
 const anyTarget = { type: 'string', describe: `${targetHelp}; by default the only target` } as const
-const backupOption = text('Id of the backup (default: the newest complete one)')
+const backupOption = text('Id of the backup (default: the newest one that has what is asked for)')
 
 const sourceOptions = {
   machine: text('For a directory: the voter that has it (default: the node that answers)'),
@@ -88,8 +98,8 @@ type Request = Parameters<NodeClient['startBackupTask']>[0]['request']
 const progressText = ({ step, bytes }: BackupTaskRow): string =>
   `${step || 'starting'} (${sizeText(bytes)} so far)`
 
-/** Begins a task and waits for its end. Rejects with its error. */
-async function runTask(args: GlobalArguments, source: BackupSource, request: Request) {
+/** Begins a task, and resolves with it when it has ended. */
+async function awaitTask(args: GlobalArguments, source: BackupSource, request: Request) {
   const node = openNode(args)
   const { id } = await node.startBackupTask({ source, request })
   const read = async (): Promise<BackupTaskRow> => {
@@ -97,11 +107,33 @@ async function runTask(args: GlobalArguments, source: BackupSource, request: Req
     if (task?.id === id) return task
     throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'it has ended; see "jangada cluster events"')
   }
-  const task = await followWork(args, read, (each) =>
-    each.endedMs ? undefined : progressText(each),
-  )
+  return followWork(args, read, (each) => (each.endedMs ? undefined : progressText(each)))
+}
+
+const warningLines = ({ warnings = [] }: BackupTaskRow): string[] =>
+  warnings.map((warning) => `warning: ${warning}`)
+
+/** Prints the outcome of a task. Throws its error. */
+function report(args: GlobalArguments, task: BackupTaskRow): void {
+  args.environment.stderr(warningLines(task))
   printResult(args, task, task.notes)
   if (task.error !== undefined) throw JangadaError.fromBody(task.error)
+  const { error } = task.retention ?? {}
+  if (error === undefined) return
+  const message = `the backup is stored, but old backups were not removed: ${error.message}`
+  throw JangadaError.fromBody({ ...error, message })
+}
+
+const runTask = async (args: GlobalArguments, source: BackupSource, request: Request) =>
+  report(args, await awaitTask(args, source, request))
+
+/** Says which backup a restore takes, and asks if others are passed over. Resolves with its id. */
+async function agreeOnBackup(args: GlobalArguments, source: BackupSource, request: Request) {
+  const task = await awaitTask(args, source, { ...request, isDryRun: true })
+  if (task.error !== undefined) report(args, task)
+  args.environment.stderr([...task.notes, ...warningLines(task)])
+  if (warningLines(task).length > 0) await confirm(args)
+  return task.backup ?? ''
 }
 
 const defaults = {
@@ -126,7 +158,9 @@ const add = defineCommand({
         'keep-weekly': kept('weekly backups', defaults.keep.weekly),
         'keep-monthly': kept('monthly backups', defaults.keep.monthly),
         volume: repeatableText('Only volumes with this pattern; may be repeated (default: all)'),
-        exclude: repeatableText('Leave out volumes with this pattern; may be repeated'),
+        exclude: repeatableText(
+          'Leave out volumes or SERVICE:PATH with this pattern; may be repeated',
+        ),
         ...sourceOptions,
       })
       .example('$0 backup add s3://backups/jangada --cron "0 */6 * * *"', '')
@@ -148,7 +182,7 @@ const add = defineCommand({
   },
 })
 
-function addedLines({ target, volumes, stops, hostPaths }: AddedBackupTarget): string[] {
+function addedLines({ target, volumes, stops, leftOut }: AddedBackupTarget): string[] {
   const stopLines = stops.map(({ units, bytes }) => {
     const time =
       bytes === undefined ? '' : ` for about ${durationText(restartMs + bytes / copyBytesPerMs)}`
@@ -157,10 +191,33 @@ function addedLines({ target, volumes, stops, hostPaths }: AddedBackupTarget): s
   return [
     `Backups of the cluster and ${countText(volumes.length, 'volume')} go to ${target.url}, next at ${utcText(target.dueMs)}`,
     ...stopLines,
-    ...(hostPaths.length > 0 ? [`No backup has the host paths of ${listNames(hostPaths)}`] : []),
+    ...omissionLines(leftOut),
     'Keep the passphrase outside the cluster: without it, nobody can read the backups',
     'next: jangada backup run',
   ]
+}
+
+/** Lists a repository. Unless the output is JSON, says what the newest backups lack. */
+async function listOne(args: GlobalArguments, source: BackupSource) {
+  const { url } = source
+  const { backups, unreadable } = await openNode(args).listBackups({ source })
+  if (unreadable.length > 0) {
+    args.environment.stderr(
+      `warning: the list may lack backups, because these snapshots of ${url} cannot be read: ${listNames(unreadable)}\n`,
+    )
+    args.setExitCode(1)
+  }
+  if (!args.json) args.environment.stderr(backups.flatMap(gapLines))
+  return backups.map((each) => ({ ...each, url }))
+}
+
+function gapLines({ id, gaps }: BackupRow): string[] {
+  const { missing = [], leftOut = [] } = gaps ?? {}
+  const lines = [
+    ...(missing.length > 0 ? [`Missing: ${missing.join(', ')}`] : []),
+    ...omissionLines(leftOut),
+  ]
+  return lines.map((line) => `${id}: ${line}`)
 }
 
 const ls = defineCommand({
@@ -176,17 +233,17 @@ const ls = defineCommand({
     const [{ environment, json, target }, node] = [args, openNode(args)]
     const { targets, task } = await node.getBackupStatus()
     const nowMs = environment.wallMs()
-    for (const { url, dueMs, failure } of json ? [] : targets) {
+    for (const { url, dueMs, failure, retentionFailure } of json ? [] : targets) {
       const failed = failure ? `; the last one has failed: ${failure.message}` : ''
       environment.stderr(`${url}: a backup is due at ${utcText(dueMs)}${failed}\n`)
+      if (retentionFailure !== undefined)
+        environment.stderr(`${url}: old backups were not removed: ${retentionFailure.message}\n`)
     }
     if (!json && task && !task.endedMs)
       environment.stderr(`a ${task.kind} runs: ${progressText(task)}\n`)
     const sources =
       target === undefined ? targets.map(({ url }) => ({ url })) : [await sourceOf(args)]
-    const lists = sources.map(async (source) =>
-      (await node.listBackups({ source })).backups.map((each) => ({ ...each, url: source.url })),
-    )
+    const lists = sources.map((source) => listOne(args, source))
     const backups = (await Promise.all(lists)).flat()
     if (json) return printJson(environment, { targets, task, backups })
     const next = `there are no backups\nnext: ${targets[0] ? 'jangada backup run' : 'jangada backup add TARGET'}`
@@ -196,7 +253,7 @@ const ls = defineCommand({
         { name: 'id', cell: ({ id }) => id },
         { name: 'started', cell: ({ startedMs }) => utcText(startedMs) },
         { name: 'age', cell: ({ startedMs }) => agoText(startedMs, nowMs) },
-        { name: 'state', cell: ({ isComplete }) => (isComplete ? 'complete' : 'partial') },
+        { name: 'state', cell: ({ state }) => state },
         { name: 'volumes', cell: ({ volumes }) => String(volumes) },
         { name: 'size', cell: ({ bytes }) => sizeText(bytes) },
         { name: 'cluster', cell: ({ clusterId }, full) => clusterId.slice(0, full ? 32 : 8) },
@@ -241,21 +298,33 @@ const restore = defineCommand({
         all: { type: 'boolean', describe: 'Restore everything' },
         project: text('Restore this project with its secrets and volumes'),
         volume: text('Restore this volume'),
+        as: text('With --volume: the volume that gets the data. The original stays as it is'),
         backup: backupOption,
         existing: choice('What to do with volumes that exist', ['keep', 'replace'] as const),
         ...ownerOption,
+        ...yesOption,
         ...sourceOptions,
       })
+      .example('$0 backup restore --volume shop_db --as staging_db', '')
       .example('$0 backup restore --volume shop_db --existing replace', '')
       .epilogue(`Records that exist stay as they are. Replaced data is set aside. ${secretsHelp}`),
   handler: async (args) => {
-    const { all, project, volume, backup, existing } = args
+    const { all, project, volume, as, backup, existing } = args
     if ([all, project, volume].filter(Boolean).length !== 1)
       throw usageError('give one of --all, --project and --volume')
-    await runTask(args, await sourceOf(args), {
-      ...{ kind: 'restore', isOwnerOff: args['owner-is-off'] === true, ...(backup && { backup }) },
-      ...{ ...(project && { project }), ...(volume && { volume }), ...(existing && { existing }) },
-    })
+    if (as !== undefined && (!as || !volume)) throw usageError('write --volume NAME --as NAME')
+    if (backup === '') throw usageError('--backup needs an id', 'jangada backup ls')
+    const source = await sourceOf(args)
+    const request: Request = {
+      kind: 'restore',
+      isOwnerOff: args['owner-is-off'] === true,
+      ...(project && { project }),
+      ...(volume && { volume }),
+      ...(as && { as }),
+      ...(existing && { existing }),
+    }
+    const id = backup ?? (await agreeOnBackup(args, source, request))
+    await runTask(args, source, { ...request, backup: id })
   },
 })
 

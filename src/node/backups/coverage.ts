@@ -1,0 +1,64 @@
+/** Reads what a backup would have now, and what it would leave out. `backup add` and each backup use the same answer. */
+import type { Omission, OtherData } from '../../base/backups/omissions.ts'
+import { proxyService } from '../../base/network/proxy.ts'
+import { isHostPathsVolume } from '../../base/units/resources.ts'
+import { serviceOf } from '../../base/units/services.ts'
+import { type Coverage, coverageOf, type DataUser } from '../../core/backups/coverage.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
+import type { BackupSettings } from '../../core/records/schemas/backup.ts'
+import { isOrphaned } from '../../core/volumes/begin.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import type { StoreContext } from '../cluster-state/record-access.ts'
+import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
+import { readVolumeModel } from '../volumes/operations.ts'
+import { fileOfSchedule } from './records.ts'
+
+/** `earlier`: what the last backup has left out. It stands in for the services of which no container runs now. */
+export async function readCoverage(
+  context: Pick<StoreContext, 'store' | 'clock'>,
+  settings: BackupSettings,
+  earlier: readonly Omission[] = [],
+): Promise<Coverage> {
+  const { cluster, model } = await readVolumeModel(context)
+  const slices = new TimeSlices(context.clock)
+  const users: DataUser[] = []
+  const services = new Map<string, string>()
+  for (const unit of cluster.units.values()) {
+    const file = unitFileOf(unit)
+    const service = serviceOf(unit.name)
+    // Backups leave out these units altogether.
+    if (file.job !== undefined || file.isOneOff || service === proxyService) continue
+    services.set(unit.name, service)
+    const otherData = otherDataOf(file)
+    if (otherData.length > 0) users.push({ service, otherData, anonymousVolumePaths: [] })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  const unseen = new Set(services.values())
+  for (const { unit, sub, anonymousVolumePaths } of cluster.states.values()) {
+    const service = services.get(unit)
+    if (service === undefined) continue
+    if (sub === 'running') unseen.delete(service)
+    if (anonymousVolumePaths) users.push({ service, otherData: [], anonymousVolumePaths })
+  }
+  for (const { name, reason } of earlier) {
+    const [, service = '', path = ''] = /^(.*?):(\/.*)$/s.exec(name) ?? []
+    if (reason === 'anonymous' && unseen.has(service))
+      users.push({ service, otherData: [], anonymousVolumePaths: [path] })
+  }
+  for (const { value } of await listRecords(context.store, keyspace.schedules, 'local')) {
+    const otherData = otherDataOf(fileOfSchedule(value))
+    users.push({ service: value.name, otherData, anonymousVolumePaths: [] })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  const recorded = model.records.volumes.map(({ value }) => ({
+    name: value.name,
+    isOrphaned: isOrphaned(value, model.situationOf(value.name)),
+  }))
+  return coverageOf(settings, recorded, users)
+}
+
+function otherDataOf({ otherData = [], isGlobal, needs }: UnitFile): readonly OtherData[] {
+  const volumes = isGlobal ? (needs.volumes ?? []).filter((name) => !isHostPathsVolume(name)) : []
+  return [...volumes.map((volume): OtherData => ({ reason: 'per-machine', volume })), ...otherData]
+}

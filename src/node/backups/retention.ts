@@ -1,0 +1,73 @@
+/** Removes the backups that are no longer kept. It never touches the snapshots of other clusters. */
+import { JangadaError } from '../../base/errors.ts'
+import { listNames } from '../../base/text/text.ts'
+import { retentionOf } from '../../core/backups/retention.ts'
+import type { BackupTarget } from '../../core/records/schemas/backup.ts'
+import { problemOf } from '../volumes/volume-agent.ts'
+import {
+  backupsOf,
+  type Inspected,
+  isPart,
+  lackedBy,
+  lackedByProject,
+  volumesIn,
+} from './manifests.ts'
+import type { Work } from './work.ts'
+
+/** `written`: the backup that the task has just made. Writes the outcome to the task's record. Rejects only like `Work.update`. */
+export async function removeOldBackups(
+  work: Work,
+  target: BackupTarget,
+  written: string | undefined,
+): Promise<void> {
+  await work.update({ step: 'removing old backups' })
+  const retention = await removeUnused(work, target, written).then(
+    () => ({}),
+    (error: unknown) => ({ error: problemOf(error, 'JGD_BACKUP_TARGET') }),
+  )
+  work.signal.throwIfAborted()
+  await work.update({ retention })
+}
+
+/** Deletes nothing unless it has the whole list of snapshots, and has read the manifests of all own backups. */
+async function removeUnused(
+  { backups, clusterId, notes }: Work,
+  target: BackupTarget,
+  written: string | undefined,
+) {
+  const { repository } = backups
+  const own = (await repository.list()).filter((each) => each.host === clusterId && isPart(each))
+  const listed = new Set(own.map(({ id }) => id))
+  if (written !== undefined && !listed.has(written))
+    throw new JangadaError(
+      'JGD_BACKUP_TARGET',
+      `the target does not list the new backup ${written}`,
+    )
+  const all = []
+  for (const each of backupsOf(own)) {
+    const backup = await backups.inspect(each, listed)
+    all.push({ ...backup, isPartial: lackedBy(backup).length > 0, contents: contentsOf(backup) })
+  }
+  const { kept, lastWith } = retentionOf(all, target.settings.keep)
+  for (const [{ id }, contents] of lastWith)
+    notes.push(`Backup ${id} stays, because it is the last one with ${listNames(contents)}`)
+  const used = [...kept].flatMap(({ manifest }) => Object.values(manifest.parts))
+  const parts = listed
+    .difference(new Set(all.map(({ id }) => id)))
+    .difference(new Set(used.map(({ snapshot }) => snapshot)))
+  const expired = all.filter((each) => !kept.has(each)).map(({ id }) => id)
+  // The manifests go first, so that an interruption leaves no listed backup without its parts.
+  await repository.forget(expired)
+  await repository.forget([...parts])
+  if (parts.size > 0 || target.retentionFailure !== undefined) await repository.prune()
+}
+
+function contentsOf(backup: Inspected): string[] {
+  const projects = backup.manifest.projects
+    .map(({ name }) => name)
+    .filter((name) => lackedByProject(backup, name)?.length === 0)
+  return [
+    ...volumesIn(backup).map((name) => `volume ${name}`),
+    ...projects.map((name) => `project ${name}`),
+  ]
+}

@@ -1,0 +1,74 @@
+/** Retention deletes only from a whole list, never the last backup of anything, and does not fail quietly. */
+import t from 'tap'
+import {
+  addTarget,
+  alertsOf,
+  newestManifest,
+  snapshotsIn,
+  url,
+} from '../../node/backups/fixture.ts'
+import { request } from '../../sim/helpers/unit-helpers.ts'
+import { jangada } from '../../tools/cli/simulated-environment.ts'
+import * as f from './fixture.ts'
+
+t.setTimeout(300_000)
+
+await t.test('a volume or a project is no longer in new backups', async (t) => {
+  const { cluster } = await f.startWithWorker(f.keepOne)
+  await f.deployProject(cluster, 'shop', ['orders'])
+  await f.backUp(cluster)
+  const withData = await f.backUp(cluster)
+  await addTarget(cluster, { ...f.keepOne, excluded: ['data'] })
+  const withShop = await f.backUp(cluster)
+  await request(cluster, 'DELETE', '/v1/projects/shop')
+  await cluster.runFor(10_000)
+  await f.backUp(cluster)
+  const newest = await f.backUp(cluster)
+  const listed = await jangada(cluster, 'backup ls --no-legend --fields id')
+  t.same(listed.out.trim().split('\n'), [newest, withShop, withData])
+  const data = await jangada(cluster, 'backup restore --volume data --existing replace')
+  t.match(data, { code: 0, out: withData })
+  const shop = await jangada(cluster, 'backup restore --project shop --existing keep')
+  t.match(shop, { code: 0, out: withShop })
+})
+
+await t.test('a backup that has lost a part displaces no good one', async (t) => {
+  const { cluster } = await f.startWithWorker()
+  const good = await f.backUp(cluster)
+  const damaged = await f.backUp(cluster)
+  const { snapshot } = newestManifest(cluster).parts['data.tar']!
+  const repository = cluster.repositories.all.get(url)!
+  repository.snapshots = repository.snapshots.filter(({ id }) => id !== snapshot)
+  await addTarget(cluster, f.keepOne)
+  cluster.repositories.failure = (call) => (call === 'write' ? 'JGD_BACKUP_NO_SPACE' : undefined)
+  t.match(await jangada(cluster, 'backup run'), { code: 1 })
+  const restored = await jangada(cluster, 'backup restore --volume data --existing replace')
+  t.match(restored, { code: 0, out: good, err: damaged })
+})
+
+await t.test('old backups cannot be deleted', async (t) => {
+  const { cluster } = await f.startWithWorker(f.keepOne)
+  await f.backUp(cluster)
+  cluster.repositories.failure = (call) => (call === 'forget' ? 'JGD_BACKUP_TARGET' : undefined)
+  t.match(await jangada(cluster, 'backup run'), { code: 1, out: /is complete/ })
+  for (let round = 0; round < 20 && (await alertsOf(cluster)).length === 0; round += 1)
+    await cluster.runFor(5000)
+  t.same(await alertsOf(cluster), ['JangadaBackupFailed'])
+  t.match((await jangada(cluster, 'backup ls')).err, 'forget has failed')
+  cluster.repositories.failure = () => undefined
+  t.match(await jangada(cluster, 'backup run'), { code: 0 })
+  t.notMatch((await jangada(cluster, 'backup ls')).err, 'forget has failed')
+})
+
+await t.test('a snapshot cannot be read', async (t) => {
+  const { cluster } = await f.startWithWorker(f.keepOne)
+  const first = await f.backUp(cluster)
+  const before = snapshotsIn(cluster).length
+  cluster.repositories.unreadable.add(first)
+  const second = await f.backUp(cluster)
+  t.equal(snapshotsIn(cluster).length, 2 * before, 'the backup is made, and nothing is deleted')
+  t.match(await jangada(cluster, 'backup ls'), { code: 1, out: second, err: first })
+  const line = 'backup restore --volume data --existing replace'
+  t.match(await jangada(cluster, line), { code: 1, err: first }, 'the newest one is not known')
+  t.match(await jangada(cluster, `${line} --backup ${second}`), { code: 0 })
+})
