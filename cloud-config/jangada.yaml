@@ -118,16 +118,20 @@ write_files:
       #
       # jangada.service starts this service, which then does nothing until it is stopped. systemd stops it before the
       # node, the engine and the network. The node cannot have that order itself, because it starts before the engine.
+      #
+      # The node then sends the last round of its volumes. For that, systemd-run needs the system bus.
       [Unit]
       Description=Jangada's units at shutdown
       After=jangada.service docker.service containerd.service network.target remote-fs.target
+      After=dbus.service dbus.socket
       RefuseManualStop=yes
       IgnoreOnIsolate=yes
 
       [Service]
       Type=oneshot
       RemainAfterExit=yes
-      # On SIGUSR2, the node stops its units as "jangada stop" does, and exits. It waits ten minutes at most.
+      # On SIGUSR2, the node stops its units as "jangada stop" does, and exits. It waits at most ten minutes for
+      # the units, and two for the last round.
       ExecStop=-/bin/sh -c 'pid=$$(systemctl show --value --property MainPID jangada.service); \
         test $$pid = 0 || { kill -USR2 $$pid && tail --pid $$pid --sleep-interval 0.1 --follow /dev/null; }'
       # Containers are left if no node ran, or if it had not reached the cluster since its start.
@@ -135,7 +139,7 @@ write_files:
         docker ps --filter label=jangada.kind=unit --format "{{.ID}} {{.Label \\"jangada.stop-grace-ms\\"}}" | { \
           while read id ms; do test $$ms = infinity && ms=600000; docker stop -t $$(( ($${ms%%.*} + 999) / 1000 )) $$id & done; \
           wait; }'
-      TimeoutStopSec=11min
+      TimeoutStopSec=13min
 runcmd:
   - [curl, -fsS, -o, /usr/local/bin/jangada.new, 'BINARY_URL']
   # One command, so that a binary with another SHA-256 is never installed.
