@@ -14,10 +14,17 @@ import { proxySettingsOf } from '../../core/records/settings.ts'
 import type { Compare, Transaction } from '../../core/store/types.ts'
 import { readClusterWithFiles } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import { readLocalRecord, type StoreContext, unchanged } from '../cluster-state/record-access.ts'
+import {
+  readLocalRecord,
+  type StoreContext,
+  timeSlicedReader,
+  unchanged,
+} from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
+import { withAllFiles } from '../cluster-state/units.ts'
 import { allowsUnit } from '../../core/trust/token-limits.ts'
 import type { Permissions } from './permissions.ts'
+import { readOtherProjects } from './projects/deployed-files.ts'
 import { hostPortsOf } from '../../core/units/limits/uses.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
 
@@ -103,7 +110,8 @@ export async function claimHosts(
 
 /**
  * Rejects with JGD_CONFLICT if a unit publishes a port of the proxy. A stopped unit counts too, because a start is
- * not checked. The units of `claimant` are about to change.
+ * not checked. So does a file that waits for its turn, and a project's file from an unprivileged token that no unit has.
+ * The units of `claimant` are about to change.
  */
 export async function requireProxyPortsFree(
   context: StoreContext,
@@ -111,18 +119,42 @@ export async function requireProxyPortsFree(
   settings: ClusterSettingsRecord | undefined,
   claimant?: HostOwner,
 ): Promise<void> {
-  for (const unit of (await readClusterWithFiles(context)).units.values()) {
-    const { hostPorts = [], overlay } = unitFileOf(unit)
-    const counted = shadowingPorts(hostPorts, unit.isUnprivileged === true)
-    const port = sharedPortOf(counted, overlay, settings)
-    if (port === undefined || unit.name.includes('@.') || isProxyUnit(unit.name)) continue
-    const service = serviceOf(unit.name)
-    const record = (await readLocalRecord(context.store, services, service))?.value
-    const other = { service, ...(record?.kind === 'counted' && { project: record.project }) }
+  for (const { other, port } of await findPublishers(context, settings, claimant?.project)) {
+    if (isProxyUnit(other.service)) continue
     if (claimant !== undefined && isOwnedBy(claimant, other)) continue
     const reason = `host names need port ${port} for the cluster's proxy, but ${describeOwner(permissions, other)} publishes it`
     if (claimant === undefined)
       throw new JangadaError('JGD_CONFLICT', reason, { hint: 'choose other ports' })
     throw conflictError(claimant, reason, `remove the port there, or ${otherPortsHint}`)
   }
+}
+
+/** The services with a file that publishes a port of the proxy. The files that `ownProject` has deployed are not read. */
+async function findPublishers(
+  context: StoreContext,
+  settings: ClusterSettingsRecord | undefined,
+  ownProject: string | undefined,
+): Promise<readonly { readonly other: HostOwner; readonly port: number }[]> {
+  const publishers = []
+  const { units } = await readClusterWithFiles(context)
+  for (const unit of await withAllFiles(timeSlicedReader(context), units.values())) {
+    const { hostPorts = [], overlay } = unitFileOf(unit)
+    const isUnprivileged = [unit, unit.next].some((each) => each?.isUnprivileged)
+    const port = sharedPortOf(shadowingPorts(hostPorts, isUnprivileged), overlay, settings)
+    if (port === undefined || unit.name.includes('@.')) continue
+    const service = serviceOf(unit.name)
+    const record = (await readLocalRecord(context.store, services, service))?.value
+    const other = { service, ...(record?.kind === 'counted' && { project: record.project }) }
+    publishers.push({ other, port })
+  }
+  for (const { name: project, files } of await readOtherProjects(context, ownProject)) {
+    // An administrator may make room for the proxy by scaling a service to zero.
+    for (const { spec } of files.filter(({ isUnprivileged }) => isUnprivileged)) {
+      const counted = shadowingPorts(hostPortsOf(spec), true)
+      const port = sharedPortOf(counted, spec.overlay, settings)
+      if (port === undefined) continue
+      publishers.push({ other: { service: serviceOf(spec.name), project }, port })
+    }
+  }
+  return publishers
 }

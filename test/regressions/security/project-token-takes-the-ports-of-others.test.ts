@@ -8,7 +8,7 @@ import {
   service,
   spread,
 } from '../../node/api/projects/two-projects.ts'
-import { unitFile } from '../../node/api/fixture.ts'
+import { makeNode, unitFile } from '../../node/api/fixture.ts'
 
 const blog = (...lines: string[]) => [service('web', spread('', 'OverlayNetwork=blog', ...lines))]
 const publishing = (flags: string) => [service('web', spread(flags))]
@@ -57,6 +57,25 @@ t.test('a project that comes later is told that the token has its port', async (
       t.equal((await deploy(node, 'blog', blog(line))).status, 409, flags)
     }
   }
+})
+
+t.test("the proxy's port counts as taken while the service has no unit with it", async (t) => {
+  const { node, ci } = await emptyCluster(t)
+  t.equal((await deploy(ci, 'shop', [service('web', spread('-p 443:80'), 0)])).status, 200)
+  const later = await deploy(node, 'blog', blog('ServiceHost=blog.test:80'))
+  t.equal(later.status, 409, 'an autoscaler would create the unit')
+})
+
+t.test("the proxy's port counts as taken while a new file waits for its turn", async (t) => {
+  // Without a rollout controller, the turn never comes.
+  const node = await makeNode()
+  const team = await clientFor(node, { units: ['team*'] })
+  for (const flags of ['', '-p 443:80']) {
+    const file = unitFile(`${flags} busybox true`, '[X-Fleet]\nUpdateParallelism=1\n')
+    await team.ask('PUT', '/v1/units/team@1.service', { file, desired: 'launched', replace: true })
+  }
+  const file = spread('', 'OverlayNetwork=blog', 'ServiceHost=blog.test:80')
+  t.equal((await node.ask('PUT', '/v1/units/blog.service', { file })).status, 409)
 })
 
 t.test('replicas and runs that come later get no port that was not checked', async (t) => {

@@ -15,7 +15,7 @@ import type { StoreContext } from '../../cluster-state/record-access.ts'
 import type { Permissions } from '../permissions.ts'
 import { readClaims, requireNothingTaken } from './limits.ts'
 import type { ProjectState } from './project-state.ts'
-import { type OtherProject, readOtherProjects, type ServiceFile } from './service-files.ts'
+import { type OtherProject, readOtherProjects, type ServiceFile } from './deployed-files.ts'
 
 interface UsedPortsAndNetworks {
   /** Every machine forwards these to a service's containers. */

@@ -37,7 +37,7 @@ import { authorizeSubmit, cannotCheckError, type Permissions } from '../permissi
 import type { ServiceSpec } from '../types.ts'
 import { requireSecretAccess } from '../units/decisions.ts'
 import { type ProjectState, readSpecs } from './project-state.ts'
-import { type OtherProject, type ServiceFile, versionsOf } from './service-files.ts'
+import { type OtherProject, type ServiceFile, versionsOf } from './deployed-files.ts'
 
 type Context = StoreContext & { readonly permissions: Permissions }
 

@@ -4,7 +4,7 @@ import { floatingAddresses, machines, networkMembers } from '../../../core/recor
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { RecordReader } from '../../cluster-state/record-access.ts'
 import type { DeploymentWarning } from '../types.ts'
-import type { ServiceFile } from './service-files.ts'
+import type { ServiceFile } from './deployed-files.ts'
 
 /** The warnings do not name the other project, which the caller may not be allowed to see. */
 export async function findNetworkWarnings(
