@@ -20,14 +20,23 @@ const healthAddress = '127.0.0.1:8082'
 /** How long a stopping proxy waits for open requests. */
 const graceSeconds = 30
 
+/** Both versions have the form `MAJOR.MINOR.PATCH`. */
+function isOlder(version: string, other: string): boolean {
+  const otherNumbers = other.split('.').map(Number)
+  for (const [at, number] of version.split('.').map(Number).entries()) {
+    const otherNumber = otherNumbers[at] ?? 0
+    if (number !== otherNumber) return number < otherNumber
+  }
+  return false
+}
+
 /**
  * PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. An older
  * one does not start with the option, so only an image whose tag shows its version gets it.
  */
 function aliasHeaderOptions(image: string): readonly string[] {
-  const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]?.split('.') ?? []
-  const [major = 0, minor = 0, patch = 0] = version.map(Number)
-  if ((major - 3 || minor - 7 || patch - 12) < 0) return []
+  const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]
+  if (version === undefined || isOlder(version, '3.7.12')) return []
   return ['http', 'https', 'health'].map(
     (name) => `--entrypoints.${name}.http.aliasheadersstrategy=delete`,
   )

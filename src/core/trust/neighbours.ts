@@ -36,7 +36,8 @@ export interface Neighbours {
 
 /** Whether two names are equal, or can become equal for some instance or machine. */
 export function mayBeEqual(a: string, b: string): boolean {
-  const [startOfA, startOfB] = [fixedStartOf(a), fixedStartOf(b)]
+  const startOfA = fixedStartOf(a)
+  const startOfB = fixedStartOf(b)
   return (
     a === b ||
     (startOfA !== undefined && (startOfB ?? b).startsWith(startOfA)) ||
@@ -62,7 +63,7 @@ const longerPrefixes = (project: string, others: readonly string[], separator: '
 export const isNameOfOtherProject = (
   project: string,
   service: string,
-  { projects }: Pick<Neighbours, 'projects'>,
+  projects: readonly string[],
 ): boolean => longerPrefixes(project, projects, '-').some((prefix) => service.startsWith(prefix))
 
 /** Says who has what, for example `another unit already has the port 80/tcp`. */

@@ -83,9 +83,7 @@ export function findLimitProblem(limits: TokenLimits, unit: UnitUses): LimitProb
     }
   }
   const problems = [
-    ...unit.keys.map((key) =>
-      findSettingProblem(limits, `${key.replace(/^.*?\./, '')}=`, rowsOf('keys').get(key)),
-    ),
+    ...unit.keys.map((key) => findSettingProblem(limits, keyText(key), rowsOf('keys').get(key))),
     ...unit.flags.map((flag) => findSettingProblem(limits, `--${flag}`, rowsOf('flags').get(flag))),
     ...settingRows.flatMap(({ only = [], why }) =>
       only.map((restriction) => findValueProblem(limits, unit, restriction, why)),
@@ -94,6 +92,9 @@ export function findLimitProblem(limits: TokenLimits, unit: UnitUses): LimitProb
   const problem = problems.find((each) => each !== undefined)
   return problem && { ...problem, message: `${name}: ${problem.message}` }
 }
+
+/** `Priority=` for `X-Fleet.Priority`. */
+const keyText = (key: string): string => `${key.slice(key.indexOf('.') + 1)}=`
 
 function findSettingProblem(
   limits: TokenLimits,

@@ -23,7 +23,7 @@ export function labelRulesOf(
     ({ volumes, isTransient, policy }) => volumes.includes(name) && (!isTransient || policy),
   )
   const current = deciding.flatMap(rulesOfUser)
-  if (current.length + recorded.length === 0) return []
+  if (current.length === 0 && recorded.length === 0) return []
   const services = new Set(deciding.map((user) => serviceOf(user.name)))
   const known = new Set(recorded.map(ruleText))
   const changed = new Set(current.flatMap((rule) => (known.has(ruleText(rule)) ? [] : rule.key)))

@@ -763,7 +763,7 @@ export class Agent {
 
   #withStops(placed: readonly DesiredUnit[]): readonly DesiredUnit[] {
     const stopping = stopInOrder(placed, new Set(this.unstoppedUnits()))
-    return placed.map((unit, at) => (this.#isKeptStopped(unit) && stopping[at]) || unit)
+    return placed.map((unit, at) => (this.#isKeptStopped(unit) ? (stopping[at] ?? unit) : unit))
   }
 
   /** Redacts secrets in health check output, because unit states quote that output. */

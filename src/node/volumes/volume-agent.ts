@@ -179,7 +179,8 @@ export class VolumeAgent {
   /** Only the set's owner may call this. */
   async #fetchLastRound(body: unknown, { peer }: CallContext): Promise<object> {
     const { set: id, epoch } = checkLastRound(body)
-    const [set, standby] = [this.#context.plans.sets.get(id)?.value, this.#standbys.get(id)]
+    const set = this.#context.plans.sets.get(id)?.value
+    const standby = this.#standbys.get(id)
     if (set?.owner !== peer.machineId || set.epoch !== epoch || standby?.epoch !== epoch)
       throw new JangadaError('JGD_FORBIDDEN', 'this machine keeps no such copy for your machine')
     if (standby.asked >= askedMax)

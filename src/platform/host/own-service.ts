@@ -19,7 +19,8 @@ let notifySocket: string | undefined
 
 /** Undefined if systemd takes no messages. See `loadKoffi` for `codeDirectory`. */
 export function openNotify(codeDirectory: string): Notify | undefined {
-  const socket = (notifySocket = process.env['NOTIFY_SOCKET'] ?? notifySocket)
+  notifySocket = process.env['NOTIFY_SOCKET'] ?? notifySocket
+  const socket = notifySocket
   // Programs such as systemctl would send messages there, and systemd would log each as an error.
   delete process.env['NOTIFY_SOCKET']
   if (socket === undefined) return undefined

@@ -25,7 +25,7 @@ export type Restriction =
       readonly namesIn: (uses: UnitUses) => readonly string[]
     }
   | { readonly kind: 'read-only-blobs' | 'default-priority' | 'no-ports-in-jobs' }
-  /** The check needs the cluster's records. `by` names its file. */
+  /** The check needs the cluster's records, so the file that `by` names makes it. The row only points there. */
   | { readonly kind: 'records'; readonly by: string }
 
 export interface SettingRow {
@@ -282,7 +282,7 @@ export const settingRows: readonly SettingRow[] = [
   },
   {
     who: 'all',
-    why: 'it describes something, or has no effect',
+    why: 'it describes the unit or its own objects, or has no effect',
     keys: `Unit.{Description,Documentation,Wants} Install.{WantedBy,RequiredBy,Also,Alias} X-Compose.Service
       ${Object.entries(ignoredKeys)
         .map(([section, keys]) => `${section}.{${keys.join()}}`)
@@ -318,9 +318,12 @@ const rowsByKind = new Map<SettingKind, ReadonlyMap<string, SettingRow>>()
 
 /** The row of each setting of this kind. */
 export function rowsOf(kind: SettingKind): ReadonlyMap<string, SettingRow> {
-  const rows =
-    rowsByKind.get(kind) ??
-    new Map(settingRows.flatMap((row) => settingsOf(row, kind).map((each) => [each, row] as const)))
+  const known = rowsByKind.get(kind)
+  if (known !== undefined) return known
+  const rows = new Map<string, SettingRow>()
+  for (const row of settingRows) {
+    for (const setting of settingsOf(row, kind)) rows.set(setting, row)
+  }
   rowsByKind.set(kind, rows)
   return rows
 }

@@ -3,6 +3,7 @@
  * engine would get. `Needs` would not do: it leaves out what the scheduler cannot reserve.
  */
 import { type PortRange, rangeOfPort } from '../../../base/network/port-ranges.ts'
+import type { BlobMount } from '../../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import type { PlacementRules } from '../../../base/units/placement-rules.ts'
 import { splitOnce } from '../docker-values.ts'
@@ -78,8 +79,6 @@ export function usesOfContainer(parsed: ParsedFile): UnitUses | undefined {
   if (request === undefined)
     return spec.kind === 'template' ? { ...ofFile, ...noContainer } : undefined
   const { container, blobMounts } = request
-  const readsBlob = spec.blobs.length + blobMounts.length > 0
-  const writesBlob = blobMounts.some(({ isReadOnly }) => !isReadOnly)
   return {
     ...ofFile,
     flags: request.flags,
@@ -90,11 +89,19 @@ export function usesOfContainer(parsed: ParsedFile): UnitUses | undefined {
       ...(spec.overlay?.networks ?? []).map(({ name }) => name),
     ],
     containerName: spec.containerName,
-    blobAccess: writesBlob ? 'write' : readsBlob ? 'read' : 'none',
+    blobAccess: blobAccessOf(spec.blobs, blobMounts),
     hostPorts: portsOfRequest(container),
     servicePorts: (spec.overlay?.ports ?? []).map(rangeOfPort),
     isJob: spec.job !== undefined,
   }
+}
+
+function blobAccessOf(
+  blobs: readonly string[],
+  mounts: readonly BlobMount[],
+): UnitUses['blobAccess'] {
+  if (mounts.some(({ isReadOnly }) => !isReadOnly)) return 'write'
+  return blobs.length > 0 || mounts.length > 0 ? 'read' : 'none'
 }
 
 /** A host unit runs as root, so only what it asks of the cluster counts. Its other keys are those of systemd. */

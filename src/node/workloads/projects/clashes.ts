@@ -73,8 +73,9 @@ export async function requireNoClash(
         ports.findCommon(theirs.servicePorts) ?? servicePorts.findCommon(theirs.machinePorts)
       if (port !== undefined) throw portError(owner, port)
       const spread = theirs.overlayNetworks.find((each) => bridges.has(each))
-      const network = spread ?? theirs.sharedBridges.find((each) => overlayNetworks.has(each))
-      if (network !== undefined) throw networkError(owner, network, spread !== undefined)
+      if (spread !== undefined) throw networkError(owner, spread, true)
+      const bridge = theirs.sharedBridges.find((each) => overlayNetworks.has(each))
+      if (bridge !== undefined) throw networkError(owner, bridge, false)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
     await requireOwnNames(context, { name: project, files }, other, owner)
@@ -93,12 +94,12 @@ async function requireOwnNames(
 ): Promise<void> {
   const [shorter = '', longer = ''] = [project.name, other.name].toSorted()
   if (longer.startsWith(`${shorter}_`)) {
-    const [own, theirs] = [await readClaims(context, project), await readClaims(context, other)]
+    const own = await readClaims(context, project)
+    const theirs = await readClaims(context, other)
     const names = [...new Set([...theirs.volumes, ...theirs.networks])]
+    const fitsBoth = (name: string): boolean => name.startsWith(`${longer}_`)
     const name = [...new Set([...own.volumes, ...own.networks])].find((each) =>
-      names.some(
-        (it) => mayBeEqual(each, it) && [each, it].some((n) => n.startsWith(`${longer}_`)),
-      ),
+      names.some((it) => mayBeEqual(each, it) && (fitsBoth(each) || fitsBoth(it))),
     )
     if (name !== undefined)
       throw takenError(owner, `a volume or network named ${describeName(name)}`)

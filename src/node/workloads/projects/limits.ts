@@ -4,7 +4,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { type PortRange, rangeOfPort } from '../../../base/network/port-ranges.ts'
 import { instanceName, jobDefaults } from '../../../base/units/jobs.ts'
 import { firstUnitOf, scheduleOfService, serviceNameOf } from '../../../base/units/projects.ts'
-import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { UnitRecord, VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import {
   type Claims,
   claimsOf,
@@ -68,7 +68,7 @@ export async function requireNothingTaken(context: Context, request: Request): P
   const wanted: UnitUses[] = []
   for (const { service } of changed) {
     const name = serviceNameOf(project, service)
-    if (!current.records.has(name) && isNameOfOtherProject(project, name, neighbours)) {
+    if (!current.records.has(name) && isNameOfOtherProject(project, name, neighbours.projects)) {
       throw new JangadaError('JGD_UNIT_EXISTS', `the name ${name} belongs to another project`, {
         hint: `rename the service ${service.name}`,
       })
@@ -83,11 +83,14 @@ export async function requireNothingTaken(context: Context, request: Request): P
   })
 }
 
-const addsNothing = (before: ServiceSpec, after: ServiceSpec): boolean =>
-  after.name === before.name &&
-  after.file === before.file &&
-  (after.replicas === before.replicas || Number(after.replicas) < Number(before.replicas)) &&
-  (after.schedule === undefined || before.schedule !== undefined)
+/** Whether the service keeps its file, and gains neither replicas nor a schedule. */
+function addsNothing(before: ServiceSpec, after: ServiceSpec): boolean {
+  if (after.name !== before.name || after.file !== before.file) return false
+  if (after.schedule !== undefined && before.schedule === undefined) return false
+  if (after.replicas === 'global' || before.replicas === 'global')
+    return after.replicas === before.replicas
+  return after.replicas <= before.replicas
+}
 
 /** The name of a dropped service becomes free. A file that still named it would affect its next owner. */
 function requireNoNameOfDropped({ project, current, files }: Request): void {
@@ -192,8 +195,9 @@ async function readNeighbours(context: Context, { project, others }: Request): P
     const { job, project: named } = unitFileOf(unit)
     // This saves a read for most units.
     const mayBeOwn = named === project || unit.name.startsWith(`${project}-`)
-    const owner = mayBeOwn && (await readProjectOfUnit(store, { ...unit, job, project: named }))
-    if (owner !== project) foreign.push(unit)
+    const facts = { name: unit.name, job, project: named }
+    const isOwn = mayBeOwn && (await readProjectOfUnit(store, facts)) === project
+    if (!isOwn) foreign.push(unit)
   }
   const files = new Set<UnitFile>()
   for (const unit of await withAllFiles(store, foreign)) {
@@ -206,17 +210,17 @@ async function readNeighbours(context: Context, { project, others }: Request): P
   }
   const all = [...files]
   const foreignNames = new Set(foreign.map(({ name }) => name))
-  const created = records.volumes.filter(
+  const createdByProject = records.volumes.filter(
     ({ unit }) => unit.startsWith(`${project}-`) && !foreignNames.has(unit),
   )
-  const used = new Set(all.flatMap(({ needs }) => needs.volumes ?? []))
-  const left = records.volumes.filter((volume) => !coversVolume({ project }, volume))
-  const namesOf = (volumes: typeof left) => new Set(volumes.map(({ name }) => name))
+  const usedByOthers = new Set(all.flatMap(({ needs }) => needs.volumes ?? []))
+  const notCovered = records.volumes.filter((volume) => !coversVolume({ project }, volume))
+  const namesOf = (volumes: readonly VolumeRecord[]) => new Set(volumes.map(({ name }) => name))
   return {
     projects: others.map(({ name }) => name),
     ports: all.flatMap(portsOf),
     groups: new Set(all.flatMap(({ rules }) => rules?.group ?? [])),
-    volumes: used.difference(namesOf(created)).union(namesOf(left)),
+    volumes: usedByOthers.difference(namesOf(createdByProject)).union(namesOf(notCovered)),
     links: new Set(all.flatMap(({ links = [] }) => links)),
   }
 }
