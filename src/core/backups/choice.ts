@@ -46,7 +46,7 @@ const describeWithCluster = (backup: Candidate): string =>
 export function chooseBackup<T extends Candidate>(
   findings: readonly Finding<T>[],
   { clusterId, asked, hasOwnData, hintIfAbsent }: Asker,
-): { readonly backup: T; readonly warnings: readonly string[] } {
+): { readonly backup: T; readonly warnings: string[] } {
   const own = findings.find((each) => each.clusterId === clusterId)
   const chosen = own ?? (findings.length === 1 && !hasOwnData ? findings[0] : undefined)
   const others = findings.flatMap((each) => (each === chosen ? [] : (each.found ?? [])))

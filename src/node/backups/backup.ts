@@ -142,9 +142,9 @@ function writeVolumes(work: Work, manifest: Manifest, volumes: readonly string[]
 /** Checks the structure of the whole repository, and reads every byte of one backup. */
 export async function verify(work: Work): Promise<void> {
   const { backups, notes } = work
-  const backup = await findBackup(work)
+  const { backup, warnings } = await findBackup(work)
   const { manifest } = backup
-  await work.update({ step: 'repository' })
+  await work.update({ warnings, step: 'repository' })
   await backups.repository.check()
   for (const file of Object.keys(manifest.parts)) {
     await work.update({ step: file })

@@ -1,8 +1,7 @@
 /** Finds the backup that a restore or a verification means. It reads only as many manifests as it must. */
 import { JangadaError } from '../../base/errors.ts'
-import { cutText, listNames } from '../../base/text/text.ts'
+import { listNames } from '../../base/text/text.ts'
 import { chooseBackup, type Finding } from '../../core/backups/choice.ts'
-import { textMax } from '../../core/records/fields.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { BackupTask } from '../../core/records/schemas/backup.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
@@ -18,22 +17,20 @@ import { targetKeyOf } from './tasks.ts'
 import type { Work } from './work.ts'
 
 /**
- * The backup that the task names, or else the newest one for what it asks. Notes what it passes over. Rejects with
+ * The backup that the task names, or else the newest one for what it asks. `warnings` name what it passes over. Rejects with
  * JGD_NOT_FOUND, JGD_BACKUP_AMBIGUOUS, and like `Repository.list`.
  */
-export async function findBackup(work: Work): Promise<Inspected> {
+export async function findBackup(work: Work): Promise<{ backup: Inspected; warnings: string[] }> {
   const { task, clusterId } = work
-  if (task.backup !== undefined) return findById(work, task.backup)
+  if (task.backup !== undefined) return { backup: await findById(work, task.backup), warnings: [] }
   const findings = await searchClusters(work)
   const newest = findings[0]?.passedOver[0]?.backup
-  const { backup, warnings } = chooseBackup(findings, {
+  return chooseBackup(findings, {
     clusterId,
     asked: describeAsked(task),
     hasOwnData: await hasOwnData(work),
     hintIfAbsent: hintIfAbsent(task, newest),
   })
-  await work.update({ warnings: warnings.map((each) => cutText(each, textMax)) })
-  return backup
 }
 
 /** One finding for each cluster in the repository. That of this cluster comes first. */

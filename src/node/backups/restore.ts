@@ -7,6 +7,7 @@ import { sameJson } from '../../base/encoding/same-json.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { machineId, matchesMachineId } from '../../base/ids.ts'
 import { listNames } from '../../base/text/text.ts'
+import { isHostPathsVolume } from '../../base/units/resources.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
@@ -49,7 +50,7 @@ const nowhere = '0'.repeat(32)
 
 export async function restore(work: Work): Promise<void> {
   const { backups, task, notes } = work
-  const backup = await findBackup(work)
+  const { backup, warnings } = await findBackup(work)
   const { manifest } = backup
   await work.update({ backup: backup.id, step: 'records and files' })
   const saved = await parseRecords(backups.readPart(manifest, recordsFile))
@@ -68,6 +69,9 @@ export async function restore(work: Work): Promise<void> {
   const origin =
     backup.clusterId === work.clusterId ? '' : ` from cluster ${backup.clusterId.slice(0, 8)}`
   const title = `Backup ${describeBackup(backup)}${origin}`
+  const unsaved = volumes.filter((name) => !isSaved(name) && !isHostPathsVolume(name))
+  if (unsaved.length > 0) warnings.push(`Backup ${backup.id} has no data of ${listNames(unsaved)}`)
+  await work.update({ warnings })
   if (task.isDryRun === true) return void notes.push(`${title} is used`)
   const kept = task.existing === 'replace' ? [] : existing
   if (kept.length > 0) notes.push(`These volumes were kept as they are: ${listNames(kept)}`)

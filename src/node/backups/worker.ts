@@ -148,6 +148,7 @@ export class BackupWorker {
     const update = (fields: Partial<BackupTask>): Promise<void> =>
       this.#commit(task, stop, async (stored) => {
         const next = { ...stored.value, ...fields, notes: boundedNotes(notes) }
+        if (next.warnings !== undefined) next.warnings = boundedNotes(next.warnings)
         const then = sameJson(next, stored.value) ? [] : [backupTasks.put(next, 'current')]
         return { value: undefined, compare: [unchanged(stored.key, stored)], then }
       })

@@ -99,3 +99,12 @@ await t.test('the clocks were wrong for one backup', async (t) => {
   t.match(await jangada(cluster, replace), { code: 0, out: newest })
   t.ok(f.linesOf(cluster).includes('late'))
 })
+
+await t.test('the backup of a project lacks one of its volumes', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  await f.deployProject(cluster, 'shop', ['orders', 'files'])
+  await addTarget(cluster, { excluded: ['orders'] })
+  await f.backUp(cluster)
+  const restored = await jangada(cluster, 'backup restore --project shop --existing replace')
+  t.match(restored, { code: 0, out: 'files', err: /warning: .*orders/ })
+})

@@ -96,7 +96,7 @@ export const backupTaskSchema = Type.Object({
   restored: Type.Array(volumeName),
   /** What the operator should know. */
   notes: Type.Array(text, { maxItems: notesMax }),
-  /** The backups that were passed over when `backup` was chosen. */
+  /** Why `backup` may not be what the operator expects: others were passed over, or it lacks volumes. */
   warnings: Type.Optional(Type.Array(text, { maxItems: notesMax })),
   /** Present once a backup has tried to remove old ones. */
   retention: Type.Optional(Type.Object({ error: Type.Optional(volumeProblemSchema) })),

@@ -127,7 +127,7 @@ function report(args: GlobalArguments, task: BackupTaskRow): void {
 const runTask = async (args: GlobalArguments, source: BackupSource, request: Request) =>
   report(args, await awaitTask(args, source, request))
 
-/** Says which backup a restore takes, and asks if others are passed over. Resolves with its id. */
+/** Says which backup a restore takes, and asks if there is a doubt. Resolves with its id. */
 async function agreeOnBackup(args: GlobalArguments, source: BackupSource, request: Request) {
   const task = await awaitTask(args, source, { ...request, isDryRun: true })
   if (task.error !== undefined) report(args, task)
@@ -324,7 +324,9 @@ const restore = defineCommand({
       ...(existing && { existing }),
     }
     const id = backup ?? (await agreeOnBackup(args, source, request))
-    await runTask(args, source, { ...request, backup: id })
+    const task = await awaitTask(args, source, { ...request, backup: id })
+    // The dry run has shown the warnings.
+    report(args, backup === undefined && !args.json ? { ...task, warnings: [] } : task)
   },
 })
 
