@@ -22,7 +22,7 @@ export interface CertificateChoice {
 
 /**
  * Chooses one certificate for each name. An uploaded one is better than an ordered one, then the later expiry counts.
- * So the choice needs no clock, and an expired upload never supersedes a valid one.
+ * So the choice needs no clock.
  *
  * Traefik cannot be told which certificate a name gets: it takes any whose names match, whatever their dates. So a
  * certificate is served for all its names, or for none.
@@ -64,7 +64,7 @@ class ServedNames {
 
   /** A served certificate beside which this one would add no name, or would give Traefik a choice. */
   findBetter(certificate: CertificateRecord): CertificateRecord | undefined {
-    const { name: first, names } = certificate
+    const { name: first, names, notAfterMs } = certificate
     if (names.every((name) => this.find(name) !== undefined)) return this.find(first)
     const sortKey = sortKeyOf(certificate)
     for (const name of names) {
@@ -72,6 +72,8 @@ class ServedNames {
       if (same !== undefined) return same.certificate
       const above = this.#byName.get(wildcardOver(name))
       if (above !== undefined && above.sortKey > sortKey) return above.certificate
+      // It had expired when the wildcard came, and its exact name would win.
+      if (above !== undefined && above.certificate.storedMs > notAfterMs) return above.certificate
       const below = this.#lowestBelow.get(name)
       if (below !== undefined && below.sortKey < sortKey) return below.certificate
     }

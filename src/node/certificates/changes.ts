@@ -69,8 +69,10 @@ function requireServed(
 ): void {
   const before = chooseCertificates(stored)
   const after = chooseCertificates([upload, ...stored.filter(({ name }) => name !== upload.name)])
-  const unserved = claimed.filter((host) => after.find(host) === undefined)
-  const lost = unserved.filter((host) => (before.find(host)?.notAfterMs ?? 0) > upload.storedMs)
+  const isValid = (found: CertificateRecord | undefined): boolean =>
+    found !== undefined && found.notAfterMs > upload.storedMs
+  const unserved = claimed.filter((host) => !isValid(after.find(host)))
+  const lost = unserved.filter((host) => isValid(before.find(host)))
   const old = lost[0] && before.find(lost[0])?.name
   const hintFor = (name: string) => ({
     hint: `upload a certificate with the names of both, or remove the other one first: jangada secret certificate rm '${name}'`,

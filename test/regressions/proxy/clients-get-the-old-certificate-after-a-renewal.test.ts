@@ -6,6 +6,8 @@ import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { request, submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { simulatedServerCertificate } from '../../sim/ports/crypto.ts'
 
+t.setTimeout(300_000)
+
 const dayMs = 86_400_000
 const keyPem = `SIMULATED PRIVATE KEY ${'0'.repeat(32)}`
 
@@ -30,4 +32,28 @@ t.test('after each renewal, the proxies have only the certificate of the list', 
     for (const { tls } of routesOfProxies(cluster))
       t.same(tls?.certificates, [{ certFile: certificatePem, keyFile: keyPem }], names.join())
   }
+})
+
+t.test('no host name falls back to an expired certificate', async (t) => {
+  const cluster = await startCluster(3)
+  await submitUnit(
+    cluster,
+    'site.service',
+    unitFile('OverlayNetwork=site\nServiceHost=www.a.test:80'),
+  )
+  const upload = (names: string[], validMs: number) => {
+    const notAfterMs = cluster.machines[0]!.process!.clock.wallMs() + validMs
+    const certificatePem = simulatedServerCertificate(keyPem, names, 0, notAfterMs)
+    return request(cluster, 'POST', '/v1/certificates', { certificatePem, keyPem })
+  }
+  await upload(['old.test', 'www.a.test'], 5000)
+  await cluster.runFor(10_000)
+
+  await upload(['*.a.test'], dayMs)
+  const list = await request<CertificateList>(cluster, 'GET', '/v1/certificates')
+  t.match(list.hosts, [{ certificate: '*.a.test' }], 'a wildcard is a renewal too')
+
+  await request(cluster, 'DELETE', `/v1/certificates/${encodeURIComponent('*.a.test')}`)
+  await upload(['www.a.test', 'b.test'], dayMs)
+  await t.rejects(upload(['b.test'], 2 * dayMs), /JGD_CONFLICT/)
 })
