@@ -14,6 +14,7 @@ import {
   backupsOf,
   type Inspected,
   lackedBy,
+  lostOf,
   type Manifest,
   recordsFile,
   unprotectedOf,
@@ -42,6 +43,7 @@ export async function backUp(work: Work): Promise<void> {
     const { manifest, errors } = await writeParts(work, target.value.settings)
     await work.update({ step: 'manifest' })
     id = await backups.writeManifest(manifest)
+    await requireStoredParts(work, id, manifest)
     requireNoErrors(errors, `backup ${id} is partial, and lacks`, 'run "jangada backup run"')
     const isComplete = unprotectedOf(manifest.leftOut).length === 0
     notes.unshift(
@@ -53,6 +55,20 @@ export async function backUp(work: Work): Promise<void> {
   }
 }
 
+/** Until its manifest is written, a part looks like a leftover to whoever cleans the repository up. */
+async function requireStoredParts({ backups }: Work, id: string, { parts }: Manifest) {
+  let unreadable: readonly string[] = []
+  // The removal of old backups reports a list that fails.
+  const snapshots = await backups.repository
+    .list((ids) => (unreadable = ids))
+    .catch(() => undefined)
+  if (snapshots === undefined) return
+  const lost = lostOf(parts, new Set([...snapshots.map((each) => each.id), ...unreadable]))
+  if (lost.length === 0) return
+  const message = `backup ${id} is partial: the target has lost ${listNames(lost)}`
+  throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint: 'run "jangada backup run"' })
+}
+
 /** Resolves with their manifest, and with the errors of the volumes and blobs that could not be read. */
 async function writeParts(work: Work, settings: BackupSettings) {
   const { backups, notes, clusterId, clock, store } = work
@@ -60,7 +76,7 @@ async function writeParts(work: Work, settings: BackupSettings) {
   await work.update({ step: 'records and files' })
   const { revision } = await store.range({ key: keyspace.systemPrefix }, 'linearizable')
   const records = await readCluster(work)
-  const last = await readLastBackup(work)
+  const { last, lastRevision } = await readLastBackup(work)
   const { volumes, leftOut } = await readCoverage(work, settings, last?.manifest.leftOut)
   notes.push(...omissionLines(leftOut))
   const needs = await needsOfProjects(records, clock)
@@ -68,7 +84,8 @@ async function writeParts(work: Work, settings: BackupSettings) {
     v: 1,
     clusterId,
     startedMs,
-    revision,
+    // The store's revision falls if the voters' disks are set back, as with snapshots of virtual machines.
+    revision: Math.max(revision, lastRevision + 1),
     parts: {},
     missing: [],
     leftOut: [...leftOut],
@@ -84,12 +101,13 @@ async function writeParts(work: Work, settings: BackupSettings) {
   return { manifest, errors: new Map([...blobErrors, ...volumeErrors]) }
 }
 
-/** Undefined also if it cannot be read, which must not prevent a new backup. */
-async function readLastBackup({ backups, clusterId }: Work): Promise<Inspected | undefined> {
+/** `last` is undefined also if it cannot be read, which must not prevent a new backup. */
+async function readLastBackup({ backups, clusterId }: Work) {
   const snapshots = await backups.repository.list(() => undefined)
-  const last = backupsOf(snapshots).find((each) => each.clusterId === clusterId)
+  const newest = backupsOf(snapshots).find((each) => each.clusterId === clusterId)
   const listed = new Set(snapshots.map(({ id }) => id))
-  return last && backups.inspect(last, listed).catch(() => undefined)
+  const last = newest && (await backups.inspect(newest, listed).catch(() => undefined))
+  return { last, lastRevision: newest?.revision ?? 0 }
 }
 
 /** A blob never changes, so the parts of the last backup are used again. */

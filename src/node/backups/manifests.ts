@@ -20,7 +20,7 @@ const manifestSchema = Type.Object({
   v: version,
   clusterId: hexId,
   startedMs: timeMs,
-  /** That of the store when the backup began. It orders the backups of one cluster, also if a clock was wrong. */
+  /** That of the store when the backup began, or one above the last backup's. It orders the backups of one cluster, also if a clock was wrong. */
   revision: count,
   /** By file name: `records.jsonl`, `VOLUME.tar` and `DIGEST.blob`. */
   parts: Type.Record(
@@ -98,6 +98,10 @@ export interface Inspected extends Backup {
   /** The files whose snapshots are no longer in the repository. */
   readonly lost: readonly string[]
 }
+
+/** The files whose snapshots are not among `listed`. */
+export const lostOf = (parts: Manifest['parts'], listed: ReadonlySet<string>): string[] =>
+  Object.entries(parts).flatMap(([file, { snapshot }]) => (listed.has(snapshot) ? [] : file))
 
 const volumeOfFile = (file: string): string => file.replace(/\.tar$/, '')
 
@@ -187,9 +191,6 @@ export class Backups {
   /** `listed`: the ids of all snapshots. Rejects like `readManifest`. */
   async inspect(backup: Backup, listed: ReadonlySet<string>): Promise<Inspected> {
     const manifest = await this.readManifest(backup.id)
-    const lost = Object.entries(manifest.parts).flatMap(([file, { snapshot }]) =>
-      listed.has(snapshot) ? [] : file,
-    )
-    return { ...backup, manifest, lost }
+    return { ...backup, manifest, lost: lostOf(manifest.parts, listed) }
   }
 }

@@ -31,7 +31,7 @@ export async function removeOldBackups(
 
 /** Deletes nothing unless it has the whole list of snapshots, and has read the manifests of all own backups. */
 async function removeUnused(
-  { backups, clusterId, notes }: Work,
+  { backups, clusterId, notes, update }: Work,
   target: BackupTarget,
   written: string | undefined,
 ) {
@@ -56,6 +56,8 @@ async function removeUnused(
     .difference(new Set(all.map(({ id }) => id)))
     .difference(new Set(used.map(({ snapshot }) => snapshot)))
   const expired = all.filter((each) => !kept.has(each)).map(({ id }) => id)
+  // If another voter has taken the task over, the list may have the parts of its unfinished backup. Then this rejects.
+  await update({})
   // The manifests go first, so that an interruption leaves no listed backup without its parts.
   await repository.forget(expired)
   await repository.forget([...parts])

@@ -3,11 +3,15 @@ import t from 'tap'
 import {
   addTarget,
   alertsOf,
+  backupsIn,
   newestManifest,
   snapshotsIn,
+  startTask,
+  untilTask,
   url,
 } from '../../node/backups/fixture.ts'
 import { request } from '../../sim/helpers/unit-helpers.ts'
+import { isolate } from '../../sim/helpers/volume-helpers.ts'
 import { jangada } from '../../tools/cli/simulated-environment.ts'
 import * as f from './fixture.ts'
 
@@ -71,4 +75,62 @@ await t.test('a snapshot cannot be read', async (t) => {
   const line = 'backup restore --volume data --existing replace'
   t.match(await jangada(cluster, line), { code: 1, err: first }, 'the newest one is not known')
   t.match(await jangada(cluster, `${line} --backup ${second}`), { code: 0 })
+})
+
+await t.test('the voters were set back to an earlier state of their disks', async (t) => {
+  const { cluster } = await f.startWithWorker(f.keepOne)
+  await f.backUp(cluster)
+  const repository = cluster.repositories.all.get(url)!
+  repository.snapshots = repository.snapshots.map((each) => ({
+    ...each,
+    tags: each.tags.map((tag) => (tag.startsWith('revision=') ? 'revision=900000' : tag)),
+  }))
+  const newest = await f.backUp(cluster)
+  t.same(
+    backupsIn(cluster).map(({ id }) => id),
+    [newest],
+  )
+})
+
+await t.test('a voter that was cut off still removes old backups', async (t) => {
+  const { cluster } = await f.startWithWorker()
+  const { repositories } = cluster
+  const { callMs } = repositories
+  /** The call after the one that writes `file` takes a minute. Resolves when it has begun. */
+  const stallAfter = async (file: string, step: string) => {
+    repositories.failure = (call, _machine, each) => {
+      if (call === 'write' && each === file) repositories.callMs = 60_000
+      return undefined
+    }
+    const task = await untilTask(cluster, (each) => each.step === step)
+    await cluster.runFor(200)
+    repositories.failure = () => undefined
+    repositories.callMs = callMs
+    return task
+  }
+  await startTask(cluster, { kind: 'backup' })
+  const { machine } = await stallAfter('manifest.json', 'removing old backups')
+  isolate(
+    cluster,
+    cluster.machines.find(({ id, name }) => [id, name].includes(machine ?? ''))!,
+  )
+  await stallAfter('data.tar', 'manifest')
+  t.equal((await untilTask(cluster)).error, undefined)
+  const stored = new Set(snapshotsIn(cluster).map(({ id }) => id))
+  for (const [file, { snapshot }] of Object.entries(newestManifest(cluster).parts))
+    t.ok(stored.has(snapshot), `the backup of the next voter has ${file}`)
+})
+
+await t.test('a part is gone before its backup has ended', async (t) => {
+  const { cluster } = await f.startWithWorker(f.keepOne)
+  const good = await f.backUp(cluster)
+  const repository = cluster.repositories.all.get(url)!
+  cluster.repositories.failure = (call, _machine, file) => {
+    if (call === 'write' && file === 'manifest.json') repository.snapshots.pop()
+    return undefined
+  }
+  const run = await jangada(cluster, 'backup run')
+  t.match(run, { code: 1, err: 'data' })
+  t.notMatch(run.out, 'complete')
+  t.ok(backupsIn(cluster).some(({ id }) => id === good))
 })
