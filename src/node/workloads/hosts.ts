@@ -33,6 +33,12 @@ export const hostsMax = 1000
 
 type Caller = Pick<Permissions, 'limits'>
 
+interface NewFile extends HostOwner {
+  readonly file: UnitSpec
+  /** Whether its submitter is unprivileged. That need not be the caller. */
+  readonly isUnprivileged: boolean
+}
+
 export type HostClaims = Pick<Transaction, 'compare' | 'then'>
 
 /** The port of the proxy that is among `hostPorts` or is a service port. */
@@ -71,11 +77,11 @@ const describeOwner = ({ limits }: Caller, { service, project }: HostOwner): str
 export async function claimHosts(
   context: StoreContext,
   permissions: Caller,
-  files: readonly (HostOwner & { readonly file: UnitSpec })[],
+  files: readonly NewFile[],
 ): Promise<HostClaims> {
   const { store } = context
   const wanted = new Map<string, HostRecord>()
-  for (const { file, ...owner } of files)
+  for (const { file, isUnprivileged: _, ...owner } of files)
     for (const { host } of overlayOf(file)?.hosts ?? []) wanted.set(host, { v: 1, host, ...owner })
   const compare: Compare[] = []
   const added: HostRecord[] = []
@@ -89,15 +95,15 @@ export async function claimHosts(
     compare.push(unchanged(hosts.key(host), found))
   }
   const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
-  const portOf = (file: UnitSpec): number | undefined => {
+  const portOf = ({ file, isUnprivileged }: NewFile): number | undefined => {
     const ports = hostPortsOf(file)
-    const counted = permissions.limits === undefined ? shadowingPorts(ports, false) : ports
+    const counted = permissions.limits === undefined ? shadowingPorts(ports, isUnprivileged) : ports
     return sharedPortOf(counted, overlayOf(file), settings)
   }
-  const publisher = files.find(({ service, file }) => !isProxyUnit(service) && portOf(file))
+  const publisher = files.find((each) => !isProxyUnit(each.service) && portOf(each))
   const all = (publisher ?? added[0]) ? await listRecords(store, hosts, 'local') : []
   if (publisher && (wanted.size > 0 || all.some(({ value }) => !isOwnedBy(value, publisher)))) {
-    const reason = `the cluster's proxy needs port ${portOf(publisher.file)} for host names`
+    const reason = `the cluster's proxy needs port ${portOf(publisher)} for host names`
     const hint = `use x-hosts or ServiceHost= in place of the port, choose another port, or ${otherPortsHint}`
     throw conflictError(publisher, reason, hint)
   }

@@ -59,6 +59,19 @@ t.test('a project that comes later is told that the token has its port', async (
   }
 })
 
+t.test("an administrator's rollback gives the token's file no port of others", async (t) => {
+  for (const [port, line] of [
+    [8002, 'ServicePort=8002:80'],
+    [443, 'ServiceHost=blog.test:80'],
+  ] as const) {
+    const { node, ci } = await emptyCluster(t)
+    await deploy(ci, 'shop', [service('web', spread(`-p 10.77.0.1:${port}:80`), 0)])
+    await deploy(ci, 'shop', [service('web', spread(''), 0)])
+    t.equal((await deploy(node, 'blog', blog(line))).status, 200)
+    t.equal((await node.ask('POST', '/v1/projects/shop/rollback', { to: 1 })).status, 409, line)
+  }
+})
+
 t.test("the proxy's port counts as taken while the service has no unit with it", async (t) => {
   const { node, ci } = await emptyCluster(t)
   t.equal((await deploy(ci, 'shop', [service('web', spread('-p 443:80'), 0)])).status, 200)

@@ -15,7 +15,12 @@ import type { StoreContext } from '../../cluster-state/record-access.ts'
 import type { Permissions } from '../permissions.ts'
 import { readClaims, requireNothingTaken } from './limits.ts'
 import type { ProjectState } from './project-state.ts'
-import { type OtherProject, readOtherProjects, type ServiceFile } from './deployed-files.ts'
+import {
+  type DeployedFile,
+  type OtherProject,
+  readOtherProjects,
+  type ServiceFile,
+} from './deployed-files.ts'
 
 interface UsedPortsAndNetworks {
   /** Every machine forwards these to a service's containers. */
@@ -27,7 +32,7 @@ interface UsedPortsAndNetworks {
   readonly sharedBridges: readonly string[]
 }
 
-function portsAndNetworksOf({ spec }: ServiceFile, isUnprivileged = false): UsedPortsAndNetworks {
+function portsAndNetworksOf({ spec, isUnprivileged }: DeployedFile): UsedPortsAndNetworks {
   const { ports = [], networks = [] } = spec.overlay ?? {}
   const bridges = createdNetworks(spec)
   return {
@@ -47,7 +52,7 @@ export async function requireNoClash(
   context: StoreContext & { readonly permissions: Permissions },
   project: string,
   current: ProjectState,
-  files: readonly ServiceFile[],
+  files: readonly DeployedFile[],
 ): Promise<void> {
   const { clock, permissions } = context
   // `claimHosts` checks the ports of the proxy.
@@ -68,7 +73,7 @@ export async function requireNoClash(
   for (const other of others.filter(({ name }) => name !== proxyProject)) {
     const owner = permissions.limits === undefined ? `the project ${other.name}` : 'another project'
     for (const file of other.files) {
-      const theirs = portsAndNetworksOf(file, file.isUnprivileged)
+      const theirs = portsAndNetworksOf(file)
       const port =
         ports.findCommon(theirs.servicePorts) ?? servicePorts.findCommon(theirs.machinePorts)
       if (port !== undefined) throw portError(owner, port)

@@ -1,6 +1,7 @@
 /** Reads the files that projects have deployed. A service has its files even while it has no units. */
 import { firstUnitOf } from '../../../base/units/projects.ts'
 import { projects } from '../../../core/records/keyspace.ts'
+import type { DeployedService } from '../../../core/records/schemas/project.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
@@ -20,10 +21,24 @@ export interface ServiceFile extends ParsedFile {
 export const versionsOf = ({ canary, ...service }: ServiceSpec): readonly ServiceSpec[] =>
   canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
+/** The rules for a file follow its submitter, also when an administrator rolls it back. */
+export interface DeployedFile extends ServiceFile {
+  readonly isUnprivileged: boolean
+}
+
+export function toDeployedFile(
+  file: ServiceFile,
+  deployed: readonly DeployedService[],
+): DeployedFile {
+  const { target, canary } = deployed.find(({ name }) => name === file.service.name) ?? {}
+  const isUnprivileged = (target?.isUnprivileged ?? canary?.other.isUnprivileged) === true
+  return { ...file, isUnprivileged }
+}
+
 export interface OtherProject {
   readonly name: string
   /** The files of its current services, except those that this node cannot read. */
-  readonly files: readonly (ServiceFile & { readonly isUnprivileged: boolean })[]
+  readonly files: readonly DeployedFile[]
 }
 
 /** All projects but `project`, if one is given. */
@@ -36,13 +51,13 @@ export async function readOtherProjects(
   for (const { value } of await listRecords(store, projects, 'local')) {
     if (value.name === project) continue
     const deployed = value.history.at(-1)?.services ?? []
-    const files: OtherProject['files'][number][] = []
+    const files: DeployedFile[] = []
     for (const service of (await readSpecs(store, value.name, deployed)).flatMap(versionsOf)) {
       const parsed = parseContainerUnit(firstUnitOf(value.name, service), service.file)
-      const { target, canary } = deployed.find(({ name }) => name === service.name) ?? {}
-      const isUnprivileged = (target?.isUnprivileged ?? canary?.other.isUnprivileged) === true
       if (parsed.ok)
-        files.push({ service, spec: parsed.spec, options: parsed.options, isUnprivileged })
+        files.push(
+          toDeployedFile({ service, spec: parsed.spec, options: parsed.options }, deployed),
+        )
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
     others.push({ name: value.name, files })

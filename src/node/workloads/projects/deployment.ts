@@ -70,7 +70,7 @@ import {
 import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
 import { decideScheduleRequest, decideSchedules, type Writes } from './schedules.ts'
 import { findUnusedSecrets, withDeletions } from './secrets.ts'
-import type { ServiceFile } from './deployed-files.ts'
+import { type DeployedFile, type ServiceFile, toDeployedFile } from './deployed-files.ts'
 import { parseServiceFiles } from './service-files.ts'
 import { requireSpaceForReplicas } from '../store-space.ts'
 import { fileHashOf } from '../../../base/units/image-digests.ts'
@@ -139,8 +139,9 @@ export async function decideDeployment(
     deployment.canary === undefined
       ? parsed
       : await parseServiceFiles(context.clock, project, specs)
-  const claims = await checkAgainstOthers(context, project, current, files)
   const deployed = withFittingTexts(specs.map((spec) => toDeployed(context, current, spec)))
+  const deployedFiles = files.map((file) => toDeployedFile(file, deployed))
+  const claims = await checkAgainstOthers(context, project, current, deployedFiles)
   const decisions: ServiceDecision[] = []
   for (const [at, each] of deployed.entries())
     decisions.push(
@@ -209,11 +210,16 @@ async function checkAgainstOthers(
   context: ProjectContext,
   project: string,
   current: ProjectState,
-  files: readonly ServiceFile[],
+  files: readonly DeployedFile[],
 ) {
   if (project === proxyProject && !context.permissions.mayDeployProxy)
     throw reservedNameError(project)
-  const owned = files.map(({ spec }) => ({ service: serviceOf(spec.name), project, file: spec }))
+  const owned = files.map(({ spec, isUnprivileged }) => ({
+    service: serviceOf(spec.name),
+    project,
+    file: spec,
+    isUnprivileged,
+  }))
   const claims = await claimHosts(context, context.permissions, owned)
   await requireNoClash(context, project, current, files)
   return claims

@@ -284,7 +284,9 @@ export async function checkRevision(
     ...earlier,
   }
   const revision = source.revision ?? (await chooseRevision(context, request))
-  const files = name.kind === 'template' ? [] : [{ service: request.service, file: spec }]
+  const isUnprivileged = version.isUnprivileged === true
+  const files =
+    name.kind === 'template' ? [] : [{ service: request.service, file: spec, isUnprivileged }]
   const claims = await claimHosts(context, permissions, files)
   return { version: { ...version, revision: revision.id }, spec, revision, claims }
 }
