@@ -130,7 +130,7 @@ const allow = defineCommand({
       })
       .example([
         ["$0 secret allow db-password 'api-*' worker.service", ''],
-        ['$0 secret allow db-password project/shop', 'The units and the token of a project'],
+        ['$0 secret allow db-password project/shop', 'A project'],
         ["$0 secret allow db-password '*'", 'Every unit'],
       ])
       .epilogue('Running units are not affected until they start again.'),
