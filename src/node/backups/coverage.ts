@@ -6,6 +6,10 @@ import { serviceOf } from '../../base/units/services.ts'
 import { type Coverage, coverageOf, type DataUser } from '../../core/backups/coverage.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { BackupSettings } from '../../core/records/schemas/backup.ts'
+import type { UnitRecord } from '../../core/records/schemas/unit.ts'
+import { parseContainerUnit } from '../../core/units/container-unit.ts'
+import { mountTargetsOf, normalizeTarget } from '../../core/units/docker/volumes.ts'
+import { requestOnAnyMachine } from '../../core/units/privileged-settings.ts'
 import { isOrphaned } from '../../core/volumes/begin.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -41,10 +45,13 @@ export async function readCoverage(
     if (sub === 'running') unseen.delete(service)
     if (anonymousVolumePaths) users.push({ service, otherData: [], anonymousVolumePaths })
   }
+  const unitsByService = Map.groupBy(cluster.units.values(), ({ name }) => serviceOf(name))
   for (const { name, reason } of earlier) {
     const [, service = '', path = ''] = /^(.*?):(\/.*)$/s.exec(name) ?? []
-    if (reason === 'anonymous' && unseen.has(service))
+    if (reason !== 'anonymous' || !unseen.has(service)) continue
+    if (!unitsByService.get(service)?.every((unit) => coversPath(unit, path)))
       users.push({ service, otherData: [], anonymousVolumePaths: [path] })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   for (const { value } of await listRecords(context.store, keyspace.schedules, 'local')) {
     const otherData = otherDataOf(fileOfSchedule(value))
@@ -56,6 +63,14 @@ export async function readCoverage(
     isOrphaned: isOrphaned(value, model.situationOf(value.name)),
   }))
   return coverageOf(settings, recorded, users)
+}
+
+/** Whether the unit's file mounts something at `path` that takes the place of an anonymous volume. */
+function coversPath({ name, file }: UnitRecord, path: string): boolean {
+  const parsed = parseContainerUnit(name, file)
+  const host = parsed.ok ? requestOnAnyMachine(parsed)?.container.HostConfig : undefined
+  const Mounts = (host?.Mounts ?? []).filter(({ Type, Source }) => Type !== 'volume' || !!Source)
+  return mountTargetsOf({ ...host, Mounts }).includes(normalizeTarget(path))
 }
 
 function otherDataOf({ otherData = [], isGlobal, needs }: UnitFile): readonly OtherData[] {

@@ -63,6 +63,17 @@ await t.test('a unit without a container still has its volume named', async (t) 
   t.match((await jangada(cluster, 'backup run')).out, 'stopped.service:/var/queue')
 })
 
+await t.test('a path that has got a named volume since is no longer named', async (t) => {
+  await request(cluster, 'DELETE', '/v1/units/stopped.service')
+  const file = unitFile('', { flags: '-v queue:/var/queue/' })
+  await request(cluster, 'PUT', '/v1/units/stopped.service', { file, desired: 'inactive' })
+  await cluster.runFor(5000)
+  t.match((await jangada(cluster, 'cat stopped.service')).out, 'queue:/var/queue')
+  const { out } = await jangada(cluster, 'backup run')
+  t.match(out, 'pg.service:/db/data')
+  t.notMatch(out, 'stopped.service:/var/queue')
+})
+
 await t.test('a backup is complete only when the operator has excluded all of that', async (t) => {
   const stateWith = async (settings: object): Promise<string | undefined> => {
     await addTarget(cluster, settings, { url: '/mnt/backup' })
