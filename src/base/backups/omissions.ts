@@ -32,7 +32,7 @@ const explanations: Readonly<Record<OmissionReason, string>> = {
   'removed-machine':
     'on a machine that was removed. Restore each from an earlier backup, or give it up with "jangada volume forget NAME"',
   anonymous:
-    'in a volume without a name, such as a VOLUME of the image. Name a volume at exactly this path',
+    'in a volume without a name, such as a VOLUME of the image. Dump the data, name a volume at exactly this path, and load the dump: the new volume does not get the data',
   'host-path': 'in a host path. Use a named volume',
   uploaded: 'written into uploaded files. Mount them read-only, or use a named volume',
   driver: 'in a volume with another driver, or with driver options. Back it up at its source',

@@ -233,7 +233,7 @@ const unfencedOf = ({ bundle, sets }: Situation): string | undefined =>
 
 /** A lost machine may only be cut off, and then keeps running the units that have no fencing. */
 function requireOneWriter(
-  { kind, volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
+  { volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
   situation: Situation,
 ): void {
   const { records } = situation
@@ -249,7 +249,7 @@ function requireOneWriter(
   if (owner === undefined || unfenced === undefined || isOwnerOff || owner.seenOff) return
   throw failoverRefused(
     `${unfenced} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
-    `switch ${owner.name} off, and repeat the ${kind} with --owner-is-off`,
+    `switch ${owner.name} off, and add --owner-is-off`,
   )
 }
 

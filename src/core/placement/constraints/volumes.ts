@@ -29,7 +29,7 @@ export const volumes: Constraint<VolumeObstacle> = {
   remedy: ({ volume }) =>
     (isHostPathsVolume(volume)
       ? 'if the paths are shared or disposable, name them in SharedPaths= or DisposablePaths= (Compose: x-shared-paths, x-disposable-paths); '
-      : `to move it: jangada volume move ${volume}; if its machine is lost and it has a copy: jangada volume failover ${volume}; `) +
+      : `to move it: jangada volume move ${volume}; if its machine is lost and it has a copy: jangada volume failover ${volume}; if it has only a backup: jangada backup restore --volume ${volume}; `) +
     `to start elsewhere without the data: jangada volume forget ${volume}`,
   findViolation({ needs, rules }, { isVolumeElsewhere }) {
     const volume = rules.global ? undefined : needs.volumes?.find(isVolumeElsewhere)

@@ -94,7 +94,8 @@ export class UnitEvents {
     const when = keepsVolumes ? 'when it moves to another machine' : 'each time it starts again'
     const message =
       `${unit} loses its data in ${path} ${when}, because the volume there has no name. ` +
-      `Next: name the volume with -v NAME:${path}${keepsVolumes ? ', or under "volumes" in the Compose file' : ''}`
+      `Next: name the volume with -v NAME:${path}${keepsVolumes ? ', or under "volumes" in the Compose file' : ''}. ` +
+      'The named volume does not get the data, so dump it first'
     return this.#event('unit.anonymous-volume', { unit, machine }, message, now.monotonicMs)
   }
 

@@ -67,7 +67,7 @@ const checkEveryMsMax = 200
 const checkWhileProbingMs = 25
 
 const agentHangsText =
-  '. Its operating system still answers, so the agent has stopped or hangs. Next: run "systemctl status jangada" on that machine'
+  '. Its operating system still answers, so it is shutting down, or the agent has stopped or hangs. Next: if it stays on, run "systemctl status jangada" there'
 
 export interface LivenessOptions {
   readonly context: ControllerContext
