@@ -233,9 +233,11 @@ const unfencedOf = ({ bundle, sets }: Situation): string | undefined =>
 
 /** A lost machine may only be cut off, and then keeps running the units that have no fencing. */
 function requireOneWriter(
-  { volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
+  { kind, volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
   situation: Situation,
 ): void {
+  // An alert quotes the hint of a failover. An import may be a part of a restore.
+  const retry = kind === 'failover' ? 'repeat the failover with' : 'add'
   const { records } = situation
   const owner = situation.machine(records[0]?.machine ?? '')
   if (owner?.status === 'ready') {
@@ -249,7 +251,7 @@ function requireOneWriter(
   if (owner === undefined || unfenced === undefined || isOwnerOff || owner.seenOff) return
   throw failoverRefused(
     `${unfenced} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
-    `switch ${owner.name} off, and add --owner-is-off`,
+    `switch ${owner.name} off, and ${retry} --owner-is-off`,
   )
 }
 
