@@ -130,7 +130,7 @@ const allow = defineCommand({
       })
       .example([
         ["$0 secret allow db-password 'api-*' worker.service", ''],
-        ['$0 secret allow db-password project/shop', 'A project'],
+        ['$0 secret allow db-password project/shop', ''],
         ["$0 secret allow db-password '*'", 'Every unit'],
       ])
       .epilogue('Running units are not affected until they start again.'),
