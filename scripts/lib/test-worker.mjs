@@ -7,8 +7,8 @@ import { pathToFileURL } from 'node:url'
 import { inRoot } from './project.mjs'
 
 /**
- * A file fails after this time without an assertion. Its total time has no limit, because it depends on the
- * computer. The longest step is the boot of an emulated machine.
+ * A file fails after this time without an assertion or a comment. Its total time has no limit, because it depends on
+ * the computer. The longest step is the boot of an emulated machine.
  */
 const stallMs = 600_000
 /** The time in which a file must have closed its sockets and timers after its last test. */
@@ -80,6 +80,7 @@ async function runFile(file) {
     // Ignore the file's own timeout: it limits the total time, and is meant for running the file directly with node.
     test.setTimeout = () => undefined
     test.on('assert', () => stallTimer.refresh())
+    test.parser.on('comment', () => stallTimer.refresh())
     await import(pathToFileURL(inRoot(file)).href)
   })
   clearTimeout(stallTimer)

@@ -30,7 +30,18 @@ const bootMs = 420_000
 t.setTimeout(testMs)
 
 const image = path.join(import.meta.dirname, '../../dist/jangada-image.tar.zst')
-if (!existsSync(image)) await runScript('build-image.mjs', ['--quick'])
+if (!existsSync(image)) await buildImage()
+
+/** The build has a low priority. Beside other racks it has taken 12 minutes, which the runner would take for a hang. */
+async function buildImage(): Promise<void> {
+  const minutesMax = 20
+  let minutes = 0
+  const progress = setInterval(() => {
+    minutes += 1
+    if (minutes <= minutesMax) t.comment(`the image has been building for ${minutes} min`)
+  }, 60_000)
+  await runScript('build-image.mjs', ['--quick']).finally(() => clearInterval(progress))
+}
 
 const rack = await startRack(t, {
   hosts: 2,
