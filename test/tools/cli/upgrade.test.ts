@@ -91,6 +91,23 @@ t.test(
   },
 )
 
+t.test('the command follows its upgrade while a restarted node replays its log', async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { program })
+  await jangada(`cluster upgrade jangada --sha256 ${nextSha256} --yes --no-block`, files)
+  await jangada('cluster upgrade pause')
+  const key = upgrades.key('current')
+  const item = node.store.store.get(key)
+  const record = item && upgrades.read(item)?.value
+  if (record === undefined) throw new Error('there is no upgrade')
+  const replay = [
+    { kind: 'delete', key } as const,
+    upgrades.put({ ...record, state: 'failed', startedMs: record.startedMs - 1 }, 'current'),
+    upgrades.put({ ...record, state: 'done' }, 'current'),
+  ]
+  const sleep = async () => node.store.put(...replay.splice(0, 1))
+  t.match(await jangada('cluster upgrade resume', { sleep }), { code: 0, out: /is complete/ })
+})
+
 t.test('a binary of another architecture is stored, or upgraded with the others', async (t) => {
   const stored = new Map<string, Uint8Array[]>()
   const {

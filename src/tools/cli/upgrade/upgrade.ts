@@ -410,7 +410,11 @@ async function follow(
     if (json !== true) print()
     await sleep(pollMs)
     try {
-      response = await node.getUpgrade()
+      const next = await node.getUpgrade()
+      // A node that has just restarted answers with the state of an earlier time, until it has replayed its log.
+      const isStale = next.upgrade === null || next.upgrade.startedMs < response.upgrade.startedMs
+      if (isStale) throw new JangadaError('JGD_NO_QUORUM', 'the node does not know this upgrade')
+      response = next
       answeredMs = monotonicMs()
     } catch (error) {
       const isSilent = monotonicMs() - answeredMs >= silentMsMax
