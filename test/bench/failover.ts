@@ -115,7 +115,9 @@ export function benchFailover(
 async function prepareBuild(name: string, rack: Rack) {
   const firstCreatedSeconds: number[] = []
   const lastStartedSeconds: number[] = []
-  return { name, deployment: await prepare(rack), firstCreatedSeconds, lastStartedSeconds }
+  const writeRecoveryMs: number[] = []
+  const deployment = await prepare(rack)
+  return { name, deployment, firstCreatedSeconds, lastStartedSeconds, writeRecoveryMs }
 }
 
 type Build = Awaited<ReturnType<typeof prepareBuild>>
@@ -130,7 +132,13 @@ function comparedFigures(builds: readonly Build[], dockerOnlySeconds: readonly n
   )
   return [
     ...medianAndWorst('six containers started by Docker only', 's', dockerOnlySeconds, noGoal),
-    ...builds.flatMap(({ name, firstCreatedSeconds, lastStartedSeconds }) => [
+    ...builds.flatMap(({ name, firstCreatedSeconds, lastStartedSeconds, writeRecoveryMs }) => [
+      ...medianAndWorst(
+        `leader lost → next committed write, ${name}`,
+        'ms',
+        writeRecoveryMs,
+        noGoal,
+      ),
       ...medianAndWorst(
         `power cut → first container created, ${name}`,
         's',
@@ -173,8 +181,11 @@ export function benchFailoverAgainst(
       for (let cut = 0; cut <= cuts; cut += 1) {
         // Alternate which build goes first, for leader cuts and follower cuts alike.
         const inTurn = cut % 4 < 2 ? builds : builds.toReversed()
-        for (const { name, deployment, firstCreatedSeconds, lastStartedSeconds } of inTurn) {
-          const { victim, role, firstCreatedMs, lastStartedMs } = await cutOnce(deployment, cut)
+        for (const { name, deployment, ...samples } of inTurn) {
+          const { victim, role, firstCreatedMs, lastStartedMs, writeMs } = await cutOnce(
+            deployment,
+            cut,
+          )
           const first = firstCreatedMs / 1000
           const last = lastStartedMs / 1000
           progress(
@@ -183,8 +194,9 @@ export function benchFailoverAgainst(
           )
           // The first cut is not counted. It only changes the containers per host to 6, 6 and 0.
           if (cut === 0) continue
-          firstCreatedSeconds.push(first)
-          lastStartedSeconds.push(last)
+          samples.firstCreatedSeconds.push(first)
+          samples.lastStartedSeconds.push(last)
+          if (writeMs !== undefined) samples.writeRecoveryMs.push(writeMs)
         }
         dockerOnlySeconds.push(
           (await timeDockerOnlyStart(rack, hostNames(rack)[0] ?? '', unitsPerFailover)) / 1000,
