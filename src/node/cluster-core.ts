@@ -430,7 +430,8 @@ export class ClusterCore {
       const onRemoved = () => this.#replica.remove()
       void follow({ ...shared, range: machines.range, copy: this.#machineRecords })
       void parseUnitFilesAhead({ ...shared, store: localStore })
-      void searchRecoveredCluster(this.#secondClusterContext(), signal)
+      void this.connections.probeUnreached(() => this.machines.readyIds, signal)
+void searchRecoveredCluster(this.#secondClusterContext(), signal)
       void leaveWhenRemoved({ ...shared, localStore, otherMembers: this.#remoteStore, onRemoved })
     })
   }

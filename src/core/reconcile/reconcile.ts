@@ -501,7 +501,7 @@ function decideWhileNotRunning(
   }
 }
 
-/** Reports that the unit has ended permanently, but only if its container exited on its own. */
+/** Reports that the unit has ended permanently, if its container exited on its own or nobody can start it again. */
 function decideAfterEnd(
   view: UnitView,
   rules: UnitRules,
@@ -509,8 +509,8 @@ function decideAfterEnd(
   nowMs: number,
 ): Decision {
   const unitState = unitStates.ended(view, result, rules)
-  if (result.kind !== 'exited' || engineWasDown === true || rules.isJobInstance === true)
-    return { unitState }
+  const isPermanent = rules.autoRemoves === true || (result.kind === 'exited' && !engineWasDown)
+if (!isPermanent || rules.isJobInstance === true) return { unitState }
   const finalAtMs = atMs + finalStateDelayMs
   if (nowMs < finalAtMs) return { unitState, reconcileAtMs: finalAtMs }
   return { unitState: { ...unitState, final: true } }

@@ -87,7 +87,7 @@ import { UnitSecrets } from './resources/secrets.ts'
 import { describeError } from '../../base/errors.ts'
 
 /** Length of the random id that distinguishes this agent process from the previous one. */
-const runIdBytes = 8
+const processIdBytes = 8
 
 /** The resources that units need on their machine besides containers, images and secrets. */
 interface UnitResources {
@@ -230,9 +230,10 @@ export class Agent {
       this.#previousStates = states
       this.#machineConditions.restore(machine?.value.conditions ?? [])
       this.#reconcile('placements')
-      return true
-    })
-    void this.#hostFacts.then(({ bootId }) => {
+void this.#registration.rebooted.then(() => this.#reportReboot())
+return true
+})
+void this.#hostFacts.then(({ bootId }) => {
       this.#actionRunner = this.#createActionRunner(bootId)
       if (!signal.aborted) void this.#engineWatch.run(signal)
       void this.#machineConditions.run(signal)
@@ -482,7 +483,7 @@ export class Agent {
     const { clock, log, metrics } = options
     return new HeartbeatLoop({
       machineId: options.machineId,
-      runId: toHex(options.entropy.bytes(runIdBytes)),
+      processId: toHex(options.entropy.bytes(processIdBytes)),
       clock,
       log,
       metrics,
@@ -793,6 +794,19 @@ export class Agent {
   /** Containers that were running when the engine last answered. */
   get #runningContainerIds(): readonly string[] {
     return [...this.#history.values()].flatMap(({ running }) => running?.containerId ?? [])
+  }
+
+
+  /** The engine may need minutes to start. The stored states would count as ready for that long. */
+  #reportReboot(): void {
+    if (this.isEngineReachable) return
+    const { clock } = this.#options
+    const reported = new Set(this.#reports.states.map(({ unit }) => unit))
+    for (const [unit, stored] of this.#previousStates ?? []) {
+      const state = stateAfterReboot(stored, clock.wallMs())
+      if (state !== undefined && !reported.has(unit)) this.#reports.set(state, clock.monotonicMs())
+    }
+    this.#heartbeatLoop.sendSoon()
   }
 
   /** Updates the reported unit states and writes events. Returns true when a report has changed. */

@@ -13,8 +13,12 @@ export class KnownMachines extends RecordView<MachineSummary, [machineId: string
 
   /** The number of machines that send heartbeats. */
   get readyCount(): number {
-    return countReady(this.values)
-  }
+    return this.readyIds.length
+}
+
+get readyIds(): readonly string[] {
+return readyIdsOf(this.values)
+}
 
   hasAddress(address: string): boolean {
     return addressesOf(this.values).has(address)
@@ -22,5 +26,5 @@ export class KnownMachines extends RecordView<MachineSummary, [machineId: string
 }
 
 type All = readonly MachineSummary[]
-const countReady = memoize((all: All) => all.filter(({ status }) => status === 'ready').length)
+const readyIdsOf = memoize((all: All) => all.filter(({ status }) => status === 'ready').map(({ id }) => id))
 const addressesOf = memoize((all: All) => new Set(all.map(({ address }) => address)))

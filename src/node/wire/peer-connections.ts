@@ -52,6 +52,7 @@ export const kernelProbeTimeoutMs = 200
  * network, each attempt fails immediately, and every component that needs the machine tries again.
  */
 const attemptEveryMs = 100
+const probeUnreachedEveryMs = 5000
 /**
  * The maximum number of accepted call streams. The machines of a large cluster are distributed over its members, so no
  * member has a stream from all of them.
@@ -220,9 +221,24 @@ export class PeerConnections {
     const responses = addresses
       .addressesOf(machine)
       .map((address) => streams.answersTcp(address, kernelProbeTimeoutMs))
-    if ((await Promise.all(responses)).includes(true)) return true
-    return addresses.hasReached(machine) ? false : undefined
+    const hasAnswered = (await Promise.all(responses)).includes(true)
+if (hasAnswered) addresses.setReached(machine)
+return addresses.hasReached(machine) ? hasAnswered : undefined
+}
+
+/**
+ * Probes the machines that this node has never reached, one at a time, until `signal` aborts. Every member does so, and
+ * can therefore tell a dead machine from one behind a firewall as soon as it leads.
+ */
+async probeUnreached(readyMachines: () => readonly string[], signal: AbortSignal): Promise<void> {
+  const { addresses, clock, machineId } = this.#options
+  while (!signal.aborted) {
+    for (const machine of readyMachines()) {
+      if (machine !== machineId && !addresses.hasReached(machine) && !signal.aborted) await this.probeKernel(machine)
+    }
+    await sleep(clock, probeUnreachedEveryMs, signal)
   }
+}
 
   /**
    * Call this when the machine opens connections to this node but cannot be reached. From then on, an unanswered

@@ -589,6 +589,24 @@ for (const [kind, file] of Object.entries(kinds)) {
         await cluster.runFor(longMs)
       }
       t.equal(runCountOf(cluster, 'app.service'), 1)
-    },
-  )
+})
+
+t.test(`a service that exits while its node is down does not run again with its ${kind}`, async (t) => {
+  const cluster = await startWithHostUnits()
+  const machine = cluster.machines.find((each) => each !== cluster.leader?.machine)!
+  const here = `MachineID=${machine.id}`
+  await startUnit(cluster, 'cache.service', file(here))
+  await startUnit(cluster, 'app.service', serviceWithoutRestart('/opt/bin/app', here))
+  await waitForActiveMachine(cluster, 'app.service')
+  await cluster.runFor(2000)
+  machine.crash()
+  machine.systemd.exit('app.service', 0)
+  await setDesiredState(cluster, 'cache.service', 'loaded')
+  await cluster.runFor(1000)
+  machine.start()
+  await cluster.runFor(longMs)
+  await setDesiredState(cluster, 'cache.service', 'launched')
+  await cluster.runFor(longMs)
+  t.equal(runCountOf(cluster, 'app.service'), 1)
+})
 }

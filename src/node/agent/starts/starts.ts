@@ -118,6 +118,10 @@ export interface StartsOptions extends ContainerContext {
 export type StartAction = Extract<Action, { kind: 'start' }>
 export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
 
+
+/** Twice the time for which `compose run` waits for a node that restarts. */
+const clientWaitMsMax = 120_000
+
 export const preparing: StartProgress = { state: 'waiting', reason: 'preparation' }
 const pulling = { state: 'pulling' } as const
 
@@ -361,13 +365,13 @@ export class Starts {
    * not see the progress of the pull.
    */
   async #startAttached(ready: CompleteContainer, attempt: Attempt): Promise<void> {
-    const { containers, attachments } = this.#options
-    const { action, signal, report } = attempt
-    const image = ready.container.Image
+    const { containers } = this.#options
+const { signal, report } = attempt
+const image = ready.container.Image
     const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
     if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
     report({ state: 'starting', step: 'client' }, '')
-    const client = await attachments.waitForClient(action, signal)
+    const client = await this.#waitForClient(attempt)
     // With `StdinOnce`, the engine forwards the client's EOF to the container.
     const container = { ...ready.container, OpenStdin: true, StdinOnce: true }
     try {
@@ -375,6 +379,23 @@ export class Starts {
       throw missingAfterPullError(image)
     } finally {
       client.end()
+    }
+  }
+
+
+  /** With `AutoRemove=true`, the client has left if an earlier run was interrupted, and nobody else would remove the unit. */
+  async #waitForClient({ action, spec, signal }: Attempt): Promise<Attachment> {
+    const { attachments, clock } = this.#options
+    if (!spec.autoRemoves) return attachments.waitForClient(action, signal)
+    const expiry = new AbortController()
+    const timer = clock.after(clientWaitMsMax, () => expiry.abort())
+    try {
+      return await attachments.waitForClient(action, AbortSignal.any([signal, expiry.signal]))
+    } catch (error) {
+      if (!expiry.signal.aborted) throw error
+      throw new Error('its client has left, so its command may have run only in part, or not at all', { cause: error })
+    } finally {
+      timer.cancel()
     }
   }
 

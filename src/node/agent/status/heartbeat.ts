@@ -34,7 +34,7 @@ export interface HeartbeatTransport {
 export interface HeartbeatLoopOptions {
   readonly machineId: MachineId
   /** A unique id of this agent process. */
-  readonly runId: string
+  readonly processId: string
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
@@ -223,7 +223,7 @@ export class HeartbeatLoop {
     )
     this.#sequence += 1
     const heartbeat: Heartbeat = {
-      position: { run: this.#options.runId, sequence: this.#sequence },
+      position: { run: this.#options.processId, sequence: this.#sequence },
       bootId: this.#bootId ?? '',
       memberId: memberId(),
       silentForMs: 0,

@@ -50,7 +50,7 @@ export type Registration = 'written' | 'unchanged' | 'conflict' | 'left'
  */
 export async function register(
   context: RegisterContext,
-  readFacts: (admission: AdmissionRecord | undefined) => MachineFacts,
+  readFacts: (admission: AdmissionRecord | undefined, previous: MachineRecord | undefined) => MachineFacts,
 ): Promise<Registration> {
   const { machineId, store, clock } = context
   const [machineResult, admission, labelsResult] = await Promise.all([
@@ -58,13 +58,13 @@ export async function register(
     readRecord(store, admissions, machineId),
     store.range({ key: labels.key(machineId) }, 'linearizable'),
   ])
-  const ownFacts = readFacts(admission?.value)
+  const machineItem = machineResult.items[0]
+const previousRecord = machineItem === undefined ? undefined : machines.read(machineItem)?.value
+const ownFacts = readFacts(admission?.value, previousRecord)
   // The machine's own labels come from its node's options. They override the labels of the boot profile, because a
   // profile applies to a whole group of machines.
   const metadata = { ...admission?.value.profileLabels, ...ownFacts.metadata }
   const facts = { ...ownFacts, metadata }
-  const machineItem = machineResult.items[0]
-  const previousRecord = machineItem === undefined ? undefined : machines.read(machineItem)?.value
   const hasNewKey = admission !== undefined && admission.value.keyHash !== previousRecord?.keyHash
   if (previousRecord?.status === 'left' && !hasNewKey) return 'left'
   const isNewlyReady = previousRecord?.status !== 'ready' || previousRecord.bootId !== facts.bootId

@@ -27,12 +27,18 @@ export class Registration {
   readonly #options: RegistrationOptions
   readonly #task = new CoalescedTask(() => this.#registerUntilDone())
   #hasLeft = false
+readonly #rebooted = Promise.withResolvers<void>()
 
   constructor(options: RegistrationOptions) {
     this.#options = options
   }
 
-  /** Registers the machine with its current facts, in the background. */
+  /** Resolves if the machine's record turns out to be from an earlier boot. */
+get rebooted(): Promise<void> {
+return this.#rebooted.promise
+}
+
+/** Registers the machine with its current facts, in the background. */
   request(): void {
     this.#task.request()
   }
@@ -41,7 +47,8 @@ export class Registration {
     return retryUntilDone(this.#options, 'cannot register this machine yet', async () => {
       const host = await this.#options.hostFacts
       await this.#options.machineDevices.firstRead
-      const outcome = await register(this.#options, (admission) => {
+      const outcome = await register(this.#options, (admission, previous) => {
+if (previous !== undefined && previous.bootId !== host.bootId) this.#rebooted.resolve()
         const admitted = admission?.admittedHardware ?? admission
         const hasLeft = admitted && hasLeftBoard(admitted, host)
         return { ...this.#machineFacts(host), ...(hasLeft && { hasLeftBoard: true }) }

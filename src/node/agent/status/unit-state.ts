@@ -71,3 +71,21 @@ export function stateOf(
     ...(addresses && { addresses, bootId }),
   }
 }
+
+/** What a unit is after a reboot, until the engine answers. Undefined if the reboot has ended nothing. */
+export function stateAfterReboot(stored: UnitStateRecord, wallMs: number): UnitStateRecord | undefined {
+  if (!isActive(stored) && !hasRunningContainer(stored) && !hasHealthyContainer(stored)) return undefined
+  const { v, unit, machine, generation, hash, restarts, isHostUnit, anonymousVolumePaths } = stored
+  const run = { state: 'waiting', reason: engineWait.reason } as const
+  const observed = { hash, restarts, run, containerId: '' }
+  return {
+    v, unit, machine, generation,
+    ...observed,
+    ...followRun(stored, observed, { wallMs }),
+    ...(isHostUnit && { isHostUnit }),
+    ...(anonymousVolumePaths && { anonymousVolumePaths }),
+    image: '',
+    imageDigest: '',
+    message: engineWait.message,
+  }
+}

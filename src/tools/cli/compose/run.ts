@@ -297,7 +297,8 @@ interface OneOffRun {
   readonly isDetached: boolean
 }
 
-const isSameRun = (a: UnitRow, b: UnitRow): boolean =>
+/** One run can wait for a client twice, if its engine fails during the start. */
+const isSameWait = (a: UnitRow, b: UnitRow): boolean =>
   a.machine === b.machine && a.sinceMs === b.sinceMs
 
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
@@ -331,7 +332,7 @@ async function runAttached(
     )
     if (runsDetached(row)) return 0
     if (hasFinished(row)) return reportDetachedExit(args, row)
-    if (stateBeforeUnansweredAttach && !isSameRun(row, stateBeforeUnansweredAttach))
+    if (stateBeforeUnansweredAttach && !isSameWait(row, stateBeforeUnansweredAttach))
       throw interruptedError(stateBeforeUnansweredAttach)
     try {
       return await runInContainer(

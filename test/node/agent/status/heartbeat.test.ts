@@ -28,7 +28,7 @@ function startLoop(options: Partial<HeartbeatLoopOptions> = {}, known = targets)
   const sent: { to: MachineId; hasReports: boolean }[] = []
   const loop = new HeartbeatLoop({
     machineId: machineId('a'.repeat(24) + '0'.repeat(8)),
-    runId: 'run',
+    processId: 'run',
     clock: new SimulatedClock(time, new SeededRandom(1)),
     log: silentLog,
     metrics: ignoredMetrics,

@@ -124,3 +124,14 @@ t.test(
     t.equal(await lostEvents(), eventsBeforePause)
   },
 )
+
+t.test('a worker that loses power together with the leader is lost as soon as the leader', async (t) => {
+  const shape = { ...shapeWithOneVoter(6), workers: 3 }
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+  t.ok(await cluster.start())
+  await cluster.runFor(10_000)
+  cluster.machines.at(-1)!.losePower()
+  cluster.leader!.machine.losePower()
+  await cluster.runFor(2500)
+  t.equal((await eventMessages(cluster, 'machine.lost')).length, 2)
+})

@@ -72,15 +72,23 @@ t.test('a unit stays if a user stops it, or if its command has not started', asy
   t.same(unitNames(cluster), ['stopped.service', 'unattached.service'])
 })
 
-t.test('a unit stays if its machine is lost', async (t) => {
+const interruptions = {
+  'its machine is lost': (machine: SimulatedMachine) => machine.losePower(),
+  'its engine restarts': ({ engine }: SimulatedMachine) => {
+    engine.shutDown()
+    engine.restart()
+  },
+}
+for (const [what, interrupt] of Object.entries(interruptions)) {
+t.test(`a unit is destroyed, and does not run again, if ${what}`, async (t) => {
   const cluster = await startWithOneVoter(3)
   const rules = `AutoRemove=true\nExcludeMachineID=${cluster.leader!.machine.id}`
   await startUnit(cluster, 'task.service', oneOff(rules))
-  const machine = await attach(cluster, 'task.service')
-  machine.losePower()
-  await cluster.runFor(180_000)
-  t.same(unitNames(cluster), ['task.service'])
+  interrupt(await attach(cluster, 'task.service'))
+  t.ok(await cluster.runUntil(() => unitNames(cluster).length === 0, 180_000))
+  t.same(cluster.machines.map(({ engine }) => engine.starts).toSorted((a, b) => a - b), [0, 0, 1])
 })
+}
 
 t.test('a new leader destroys a unit that exited during the election', async (t) => {
   const cluster = await startCluster(3)
