@@ -71,7 +71,7 @@ import {
   type StartOutcome,
 } from './starts/starts.ts'
 import { StuckContainers } from './engine/stuck-containers.ts'
-import { stateOf } from './status/unit-state.ts'
+import { stateAfterReboot, stateOf } from './status/unit-state.ts'
 import { UnitEvents } from './status/unit-events.ts'
 import { ExitsWhileEngineDown } from './engine/exits-while-engine-down.ts'
 import { Usage, type UsageContext } from './status/usage.ts'
@@ -230,10 +230,10 @@ export class Agent {
       this.#previousStates = states
       this.#machineConditions.restore(machine?.value.conditions ?? [])
       this.#reconcile('placements')
-void this.#registration.rebooted.then(() => this.#reportReboot())
-return true
-})
-void this.#hostFacts.then(({ bootId }) => {
+      void this.#registration.rebooted.then(() => this.#reportReboot())
+      return true
+    })
+    void this.#hostFacts.then(({ bootId }) => {
       this.#actionRunner = this.#createActionRunner(bootId)
       if (!signal.aborted) void this.#engineWatch.run(signal)
       void this.#machineConditions.run(signal)
@@ -795,7 +795,6 @@ void this.#hostFacts.then(({ bootId }) => {
   get #runningContainerIds(): readonly string[] {
     return [...this.#history.values()].flatMap(({ running }) => running?.containerId ?? [])
   }
-
 
   /** The engine may need minutes to start. The stored states would count as ready for that long. */
   #reportReboot(): void {

@@ -6,7 +6,7 @@
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { MemberId } from '../../base/ids.ts'
-import type { Clock } from '../../ports/clock.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type PeerIdentity,
@@ -222,23 +222,24 @@ export class PeerConnections {
       .addressesOf(machine)
       .map((address) => streams.answersTcp(address, kernelProbeTimeoutMs))
     const hasAnswered = (await Promise.all(responses)).includes(true)
-if (hasAnswered) addresses.setReached(machine)
-return addresses.hasReached(machine) ? hasAnswered : undefined
-}
-
-/**
- * Probes the machines that this node has never reached, one at a time, until `signal` aborts. Every member does so, and
- * can therefore tell a dead machine from one behind a firewall as soon as it leads.
- */
-async probeUnreached(readyMachines: () => readonly string[], signal: AbortSignal): Promise<void> {
-  const { addresses, clock, machineId } = this.#options
-  while (!signal.aborted) {
-    for (const machine of readyMachines()) {
-      if (machine !== machineId && !addresses.hasReached(machine) && !signal.aborted) await this.probeKernel(machine)
-    }
-    await sleep(clock, probeUnreachedEveryMs, signal)
+    if (hasAnswered) addresses.setReached(machine)
+    return addresses.hasReached(machine) ? hasAnswered : undefined
   }
-}
+
+  /**
+   * Probes the machines that this node has never reached, one at a time, until `signal` aborts. Every member does so, and
+   * can therefore tell a dead machine from one behind a firewall as soon as it leads.
+   */
+  async probeUnreached(readyMachines: () => readonly string[], signal: AbortSignal): Promise<void> {
+    const { addresses, clock, machineId } = this.#options
+    while (!signal.aborted) {
+      for (const machine of readyMachines()) {
+        if (machine !== machineId && !addresses.hasReached(machine) && !signal.aborted)
+          await this.probeKernel(machine)
+      }
+      await sleep(clock, probeUnreachedEveryMs, signal)
+    }
+  }
 
   /**
    * Call this when the machine opens connections to this node but cannot be reached. From then on, an unanswered

@@ -2,10 +2,12 @@
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import {
   hasHealthyContainer,
+  hasRunningContainer,
   isActive,
   remainsAfterExit,
   startFaultOf,
 } from '../../../base/units/run.ts'
+import { engineWait } from '../../../base/units/waits.ts'
 import { followRun } from '../../../core/reconcile/run-sequence.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
@@ -73,13 +75,20 @@ export function stateOf(
 }
 
 /** What a unit is after a reboot, until the engine answers. Undefined if the reboot has ended nothing. */
-export function stateAfterReboot(stored: UnitStateRecord, wallMs: number): UnitStateRecord | undefined {
-  if (!isActive(stored) && !hasRunningContainer(stored) && !hasHealthyContainer(stored)) return undefined
+export function stateAfterReboot(
+  stored: UnitStateRecord,
+  wallMs: number,
+): UnitStateRecord | undefined {
+  if (!isActive(stored) && !hasRunningContainer(stored) && !hasHealthyContainer(stored))
+    return undefined
   const { v, unit, machine, generation, hash, restarts, isHostUnit, anonymousVolumePaths } = stored
   const run = { state: 'waiting', reason: engineWait.reason } as const
   const observed = { hash, restarts, run, containerId: '' }
   return {
-    v, unit, machine, generation,
+    v,
+    unit,
+    machine,
+    generation,
     ...observed,
     ...followRun(stored, observed, { wallMs }),
     ...(isHostUnit && { isHostUnit }),

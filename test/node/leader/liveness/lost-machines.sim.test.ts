@@ -3,6 +3,7 @@
  * connection attempt, which the kernel answers even if the agent is stalled.
  */
 import t from 'tap'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
@@ -11,6 +12,8 @@ import {
   startUnit,
   unitFile,
 } from '../../../sim/helpers/unit-helpers.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
+import { shapeWithOneVoter } from '../../../sim/shape.ts'
 
 t.setTimeout(240_000)
 
@@ -125,13 +128,16 @@ t.test(
   },
 )
 
-t.test('a worker that loses power together with the leader is lost as soon as the leader', async (t) => {
-  const shape = { ...shapeWithOneVoter(6), workers: 3 }
-  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
-  t.ok(await cluster.start())
-  await cluster.runFor(10_000)
-  cluster.machines.at(-1)!.losePower()
-  cluster.leader!.machine.losePower()
-  await cluster.runFor(2500)
-  t.equal((await eventMessages(cluster, 'machine.lost')).length, 2)
-})
+t.test(
+  'a worker that loses power together with the leader is lost as soon as the leader',
+  async (t) => {
+    const shape = { ...shapeWithOneVoter(6), workers: 3 }
+    const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+    t.ok(await cluster.start())
+    await cluster.runFor(10_000)
+    cluster.machines.at(-1)!.losePower()
+    cluster.leader!.machine.losePower()
+    await cluster.runFor(2500)
+    t.equal((await eventMessages(cluster, 'machine.lost')).length, 2)
+  },
+)

@@ -68,8 +68,10 @@ t.test('a unit stays if a user stops it, or if its command has not started', asy
   await startUnit(cluster, 'stopped.service', oneOff())
   await attach(cluster, 'stopped.service')
   await setDesiredState(cluster, 'stopped.service', 'loaded')
-  await cluster.runFor(120_000)
+  await cluster.runFor(110_000)
   t.same(unitNames(cluster), ['stopped.service', 'unattached.service'])
+  await cluster.runFor(30_000)
+  t.same(unitNames(cluster), ['stopped.service'], 'but no client comes after two minutes')
 })
 
 const interruptions = {
