@@ -35,7 +35,11 @@ import type {
   PeerStreams,
   StreamAddress,
 } from '../ports/network/streams.ts'
-import { type HeartbeatTransport, spreadTargets } from './agent/status/heartbeat.ts'
+import {
+  type HeartbeatTarget,
+  type HeartbeatTransport,
+  spreadTargets,
+} from './agent/status/heartbeat.ts'
 import { Alerting } from './alerts/alerting.ts'
 import { forwardCall } from './api/forward.ts'
 import { backupWorkCall } from './backups/worker.ts'
@@ -80,6 +84,7 @@ import {
   requireUnusedIdentity,
 } from './replica/identity-check.ts'
 import type { Leadership } from './replica/member/options.ts'
+import { ReportRelay } from './replica/report-relay.ts'
 import type { MemberStore } from './replica/store/member-store.ts'
 import { HeartbeatRelay } from './replica/heartbeat-relay.ts'
 import { HeartbeatEncoder } from './replica/repeated-heartbeats.ts'
@@ -169,6 +174,7 @@ export class ClusterCore {
   readonly enrol: EnrolContext
   readonly alerting: Alerting
   readonly relay: HeartbeatRelay
+  readonly reportRelay: ReportRelay
   readonly connections: PeerConnections
   readonly forwarder: Forwarder
   /** Add the handlers of the other parts before `start`. */
@@ -195,6 +201,8 @@ export class ClusterCore {
   /** Undefined until `start`. */
   #leaderParts: LeaderParts | undefined
   #peers: readonly Peer[]
+  /** The member ids of the learners, from the last answer to a heartbeat. The records do not say who votes. */
+  #learners: readonly number[] = []
 
   constructor(options: ClusterCoreOptions) {
     this.#options = options
@@ -224,6 +232,12 @@ export class ClusterCore {
       machines: this.machines,
       onAddressSeen: (machine, address) => this.#addressBook.setLastSeenAddress(machine, address),
       handleAsLeader: () => this.#leaderControllers?.handleHeartbeats,
+    })
+    this.reportRelay = new ReportRelay({
+      forwarder: this.forwarder,
+      clock,
+      log,
+      handleAsLeader: () => this.#leaderControllers?.handleReports,
     })
     const clusterKeys = new ClusterKeys({ machineId: ownMachineId, key, store: this.store, crypto })
     this.alerting = this.#createAlerting(clusterKeys)
@@ -272,9 +286,7 @@ export class ClusterCore {
       entropy,
       // Reads and watches share a connection with the heartbeats.
       peers: () =>
-        spreadTargets(toHeartbeatTargets(this.memberMachines()), ownMachineId).map(
-          ({ machine }) => machine,
-        ),
+        spreadTargets(this.#heartbeatTargets(), ownMachineId).map(({ machine }) => machine),
     })
   }
 
@@ -339,6 +351,7 @@ export class ClusterCore {
       ...storeHandlers({ store: () => this.#replica.store, clock, isRestrictedWorker }),
       ...this.#replica.handlers(),
       ...this.relay.handlers(),
+      ...this.reportRelay.handlers(),
       ...this.alerting.handlers(),
       ...secretHandlers(this.enrol),
       certificateHandler(this.enrol),
@@ -431,7 +444,7 @@ export class ClusterCore {
       void follow({ ...shared, range: machines.range, copy: this.#machineRecords })
       void parseUnitFilesAhead({ ...shared, store: localStore })
       void this.connections.probeUnreached(() => this.machines.readyIds, signal)
-void searchRecoveredCluster(this.#secondClusterContext(), signal)
+      void searchRecoveredCluster(this.#secondClusterContext(), signal)
       void leaveWhenRemoved({ ...shared, localStore, otherMembers: this.#remoteStore, onRemoved })
     })
   }
@@ -646,13 +659,24 @@ void searchRecoveredCluster(this.#secondClusterContext(), signal)
   /** The transport for the heartbeats of this machine's agent. */
   heartbeatTransport(): HeartbeatTransport {
     return {
-      targets: () => toHeartbeatTargets(this.memberMachines()),
+      targets: () => this.#heartbeatTargets(),
       send: async ({ machine }, heartbeat) => {
         const response = await this.#sendHeartbeat(machine, heartbeat)
         this.#leaderAnsweredMs = this.#options.clock.monotonicMs()
+        this.#learners = response.learners ?? []
         return response
       },
     }
+  }
+
+  #heartbeatTargets(): readonly HeartbeatTarget[] {
+    const targets = toHeartbeatTargets(this.memberMachines())
+    if (this.#learners.length === 0) return targets
+    const learners = this.#knownMembers().filter(({ id }) => this.#learners.includes(id))
+    return targets.map(({ machine }) => ({
+      machine,
+      isLearner: learners.some((each) => each.machineId === machine),
+    }))
   }
 
   async #sendHeartbeat(machine: MachineId, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse> {
@@ -662,7 +686,7 @@ void searchRecoveredCluster(this.#secondClusterContext(), signal)
     const mayBeCopy = !this.#isRestart && this.memberMachines().includes(this.#options.machineId)
     if (mayBeCopy && !this.#gate.hasOpened()) throw noQuorumError()
     return this.#heartbeats.send(calls, heartbeat, (body) =>
-      calls.call(heartbeatCall, body, this.relay.deadlines.lostMs),
+      calls.call(heartbeatCall, body, this.relay.deadlines.hungMs),
     )
   }
 

@@ -35,6 +35,7 @@ import type { BmcCalls } from './power/bmc-calls.ts'
 import type { MachinePower } from './power/machine-power.ts'
 import type { SendWakeOnLanFrom } from './power/send-wake.ts'
 import type { OperatorCalls } from './replica/operator-calls.ts'
+import { reportCall } from './replica/report-messages.ts'
 import type { MachineReboot } from './upgrade/machine-reboot.ts'
 import type { MachineUpgrade } from './upgrade/machine-upgrade.ts'
 import { VolumeClient } from './volumes/client.ts'
@@ -162,6 +163,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
     volumeAgent: parts.volumes,
     jobReports: parts.jobs,
     heartbeats: core.heartbeatTransport(),
+    sendReports: (voter, batch) => core.forwarder.call(voter, reportCall, batch),
     machines: core.machines,
     address: () => core.address,
     memberId: () => core.memberId,

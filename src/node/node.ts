@@ -12,7 +12,6 @@ import { MachinePower } from './power/machine-power.ts'
 import { OperatorCalls } from './replica/operator-calls.ts'
 import { MachineReboot } from './upgrade/machine-reboot.ts'
 import { MachineUpgrade } from './upgrade/machine-upgrade.ts'
-import { upgradeSilenceMs } from './upgrade/trial.ts'
 import {
   createAgent,
   createApiForwarder,
@@ -141,8 +140,7 @@ async function stopParts(
   onStopStep?.('transferring leadership')
   await core.transferLeadership()
   // The members wait for an agent that restarts, but not for a machine that shuts down.
-  const restartSilenceMs = parts.upgrade?.isReplacing === true ? upgradeSilenceMs : plannedSilenceMs
-  const silentForMs = (await isMachineShuttingDown) ? 0 : restartSilenceMs
+  const silentForMs = (await isMachineShuttingDown) ? 0 : plannedSilenceMs
   onStopStep?.('announcing the stop to the members')
   const announceTimeoutMs = announceStopMs - (clock.monotonicMs() - startedMs)
   await state.agent?.stop({ silentForMs, announceTimeoutMs })

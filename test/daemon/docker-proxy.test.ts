@@ -12,7 +12,7 @@ import { engineNameOf, hostUnitOf, writeLabels } from '../../src/core/reconcile/
 import { dockerProxy } from '../../src/daemon/docker-proxy.ts'
 
 const owner: HostUnitOwner = { clusterId: 'c', hash: 'h', systemdRequires: [] }
-const fenced: HostUnitOwner = { ...owner, fence: { id: 'f00', graceMs: 0 } }
+const fenced: HostUnitOwner = { ...owner, fence: { id: 'f00', timeoutMs: 2000, graceMs: 0 } }
 
 const Labels = writeLabels({
   clusterId: 'c',

@@ -131,6 +131,7 @@ const fencedUnit = `[Service]
 ExecStart=/usr/bin/docker run --pull never busybox:jangada sleep 1000
 [X-Fleet]
 Fencing=stop
+FencingTimeout=2s
 `
 
 /** Adapts a service to the test environment, which has no other units and no journal. */

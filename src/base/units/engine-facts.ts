@@ -23,6 +23,8 @@ export interface ContainerFacts {
   readonly health?: ContainerHealth
   /** The kernel killed a process of the container for lack of memory during the run that has ended. */
   readonly isOutOfMemory?: true
+  /** The stop signal that the container or its image names. */
+  readonly stopSignal?: string
   /** In bytes. Undefined without a limit. */
   readonly memoryLimitBytes?: number
   /** Names of the container's volumes, except those that the engine removes with it. Absent when it has none. */

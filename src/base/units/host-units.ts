@@ -3,6 +3,7 @@
  * records about each host unit, and what systemd reports.
  */
 import type { UnitName } from '../ids.ts'
+import type { FencingTimes } from './fencing-times.ts'
 
 /** The agent's record of an installed unit. It lasts as long as the unit's file: until the machine restarts. */
 export interface HostUnitOwner {
@@ -15,7 +16,7 @@ export interface HostUnitOwner {
    * Only with `Fencing=stop`. `id` has 64 hex digits, like a container id, so that the fencer process finds it in a
    * cgroup's name.
    */
-  readonly fence?: { readonly id: string; readonly graceMs: number }
+  readonly fence?: FencingTimes & { readonly id: string }
   /** Set when the agent starts the unit, and cleared when the agent stops it. */
   readonly start?: HostUnitStart
 }

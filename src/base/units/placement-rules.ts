@@ -3,6 +3,7 @@
  * and `core/placement` applies them.
  */
 import type { Architecture } from '../machines/architecture.ts'
+import { defaultFencingTimeoutMs, type FencingTimes } from './fencing-times.ts'
 
 /** `Spread=@machine` spreads over machines instead of the values of a label. No label's name begins with `@`. */
 export const eachMachine = '@machine'
@@ -51,6 +52,8 @@ export interface PlacementRules {
   readonly priority: number
   /** `stop`: the unit is stopped when its machine is cut off, so that it never runs twice. */
   readonly fencing: 'keep' | 'stop'
+  /** How long a machine may be cut off before such a unit gets its stop signal. */
+  readonly fencingTimeoutMs: number
   /** The time between the stop signal and SIGKILL when a unit is stopped because its machine is cut off. */
   readonly fencingGraceMs: number
   /**
@@ -119,8 +122,15 @@ export const defaultPlacementRules: PlacementRules = {
   strategy: 'spread',
   priority: 50,
   fencing: 'keep',
+  fencingTimeoutMs: defaultFencingTimeoutMs,
   fencingGraceMs: 0,
   minAvailable: 0,
   maxPerMachine: undefined,
   group: undefined,
 }
+
+/** Undefined for a unit that keeps running when its machine is cut off. */
+export const fencingTimesOf = (rules: PlacementRules): FencingTimes | undefined =>
+  rules.fencing === 'stop'
+    ? { timeoutMs: rules.fencingTimeoutMs, graceMs: rules.fencingGraceMs }
+    : undefined

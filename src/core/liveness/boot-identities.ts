@@ -31,10 +31,10 @@ export type IdentityCheck = 'accepted' | 'pending' | 'duplicate'
 export class BootIdentities {
   readonly #accepted = new Map<MachineId, BootIdentity>()
   readonly #pending = new Map<MachineId, { readonly bootId: string; readonly sinceMs: number }>()
-  readonly #fencedAfterMs: () => number
+  readonly #fencedAfterMs: (machine: MachineId) => number
 
   /** `fencedAfterMs`: how long after a machine's last heartbeat its fencer is guaranteed to have stopped its units. */
-  constructor(fencedAfterMs: () => number) {
+  constructor(fencedAfterMs: (machine: MachineId) => number) {
     this.#fencedAfterMs = fencedAfterMs
   }
 
@@ -50,7 +50,7 @@ export class BootIdentities {
     if (
       isAcceptedKernel ||
       accepted.announcedStop ||
-      identity.receivedMs - accepted.receivedMs > this.#fencedAfterMs()
+      identity.receivedMs - accepted.receivedMs > this.#fencedAfterMs(machine)
     ) {
       this.#accepted.set(machine, identity)
       if (!isAcceptedKernel) this.#pending.delete(machine)
@@ -62,7 +62,14 @@ export class BootIdentities {
       this.#pending.set(machine, { bootId: identity.bootId, sinceMs: identity.receivedMs })
       return 'pending'
     }
-    return accepted.receivedMs > pending.sinceMs + reorderingMs ? 'duplicate' : 'pending'
+    return this.isDuplicate(machine, identity.bootId) ? 'duplicate' : 'pending'
+  }
+
+  /** Whether the accepted kernel has shown that it lives since the kernel with `bootId` appeared. */
+  isDuplicate(machine: MachineId, bootId: string): boolean {
+    const pending = this.#pending.get(machine)
+    const { receivedMs = -Infinity } = this.#accepted.get(machine) ?? {}
+    return pending?.bootId === bootId && receivedMs > pending.sinceMs + reorderingMs
   }
 
   #forgetOldest(): void {

@@ -6,19 +6,23 @@
  *   acknowledged heartbeat, by the agent's clock.
  * - The unit's replacement starts R after a voter received that heartbeat, by the leader's clock.
  * - R exceeds F + K by enough to cover the maximum drift of both clocks.
+ *
+ * F and K belong to the unit (`FencingTimes`). Its container's labels give them to the fencer, and its placement to the leader.
  */
 import { assert } from '../../base/assert.ts'
+import { fencingTimeoutMsMin, type FencingTimes } from '../../base/units/fencing-times.ts'
 
 /** The speeds of two clocks may differ by at most 1 %. */
 const maxDrift = 1.01
-const killMs = 750
+/** The time that the fencer needs to kill a unit. K is this and the unit's grace period. */
+export const killMs = 750
 const replacementSlackMs = 50
 
 export interface Deadlines {
   /** P: time between two heartbeats of an agent. */
   readonly agentHeartbeatMs: number
-  /** F: from sending the last acknowledged heartbeat until the fencer stops the units. */
-  readonly fenceMs: number
+  /** The lowest F, whatever a unit asks for. */
+  readonly fenceMsMin: number
   /** From the last heartbeat that any voter received until the machine is probed. */
   readonly probeMs: number
   /** L: from the last heartbeat until a machine that answers no probe is lost (`Fencing=keep`). */
@@ -42,22 +46,23 @@ export function deadlines(machines: number): Deadlines {
   const agentHeartbeatMs = Math.round(250 * timeScale(machines))
   return {
     agentHeartbeatMs,
-    fenceMs: Math.max(2000, 8 * agentHeartbeatMs),
+    fenceMsMin: Math.max(fencingTimeoutMsMin, 8 * agentHeartbeatMs),
     probeMs: 2 * agentHeartbeatMs,
     lostMs: 4 * agentHeartbeatMs,
     hungMs: 16 * agentHeartbeatMs,
   }
 }
 
-/**
- * K: the time that the fencer needs to kill a unit. `graceMs`: the time that the unit has to stop by itself.
- */
-export const killAllowanceMs = (graceMs: number): number => killMs + graceMs
+/** F: from sending the last acknowledged heartbeat until the fencer stops the unit. */
+export const fenceMs = (limits: Deadlines, timeoutMs: number): number =>
+  Math.max(limits.fenceMsMin, timeoutMs)
 
 /**
  * R: the time until a `Fencing=stop` unit may start elsewhere. It counts from the last heartbeat that a voter
  * received, or from the leader's election if that was later.
  */
-export function fencingWaitMs(limits: Deadlines, graceMs: number): number {
-  return (limits.fenceMs * maxDrift + killAllowanceMs(graceMs)) * maxDrift + replacementSlackMs
+export function fencingWaitMs(limits: Deadlines, { timeoutMs, graceMs }: FencingTimes): number {
+  return (
+    ((fenceMs(limits, timeoutMs) + graceMs) * maxDrift + killMs) * maxDrift + replacementSlackMs
+  )
 }

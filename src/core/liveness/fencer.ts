@@ -2,12 +2,13 @@
  * The state of a fencer. The fencer is a small process beside the agent. It stops the units that must never
  * run twice (`Fencing=stop`) when the agent has had no acknowledged heartbeat for too long.
  *
- * Until the deadline, the fencer guards the containers of these units. When the deadline passes, they are
- * fenced: stopped, and killed after their grace time.
+ * The fencer guards each such container until its deadline: its own timeout after the last acknowledged heartbeat. Then the
+ * container is fenced: it gets its stop signal, and is killed after its grace period.
  *
  * Invariant: a container stays fenced as long as it can still run. A later deadline does not revoke this, so
  * a container that the engine starts late is killed too.
  */
+import type { FencingTimes } from '../../base/units/fencing-times.ts'
 
 /**
  * The maximum number of containers that the fencer guards; no machine is expected to run that many. A unit beyond
@@ -20,17 +21,17 @@ export const guardedMax = 4096
  */
 const killEveryMs = 50
 
-export interface GuardedContainer {
+export interface GuardedContainer extends FencingTimes {
   /** The container id. */
   readonly id: string
   readonly unit: string
-  /** Time from the stop signal until the container is killed. */
-  readonly graceMs: number
+  /** For the main process. Without it, all processes get SIGTERM, as those of a host unit do. */
+  readonly stopSignal?: string
 }
 
 export interface FencerRequest {
-  /** The deadline: the fencer stops nothing before it. If undefined, the deadline does not change. */
-  readonly deadlineMs: number | undefined
+  /** When the agent sent its last acknowledged heartbeat. If undefined, no deadline changes. */
+  readonly acknowledgedMs: number | undefined
   readonly guard: readonly GuardedContainer[]
   /** Containers that no longer exist, or will never run again. */
   readonly drop: readonly string[]
@@ -39,7 +40,7 @@ export interface FencerRequest {
 export interface FencedContainer {
   readonly id: string
   readonly unit: string
-  /** How late the fencer noticed that the deadline had passed; 0 when there was no deadline. */
+  /** How long after the end of the grace period the fencer noticed the deadline; usually 0. */
   readonly lateMs: number
 }
 
@@ -52,31 +53,32 @@ export interface FencerResponse {
 
 export interface FencerActions {
   /** Containers that get the stop signal. Each container gets it once. */
-  readonly terminate: readonly string[]
+  readonly terminate: readonly GuardedContainer[]
   /** Containers to kill. The kill is repeated, so that it also reaches a container that starts late. */
   readonly kill: readonly string[]
 }
 
-interface PendingKill extends FencedContainer {
+interface PendingKill extends FencedContainer, GuardedContainer {
   readonly killAtMs: number
   hasStopSignal: boolean
 }
 
 /** All times are on one monotonic clock of the machine. */
 export class FencerState {
-  /** `-Infinity` at startup: the deadline of an earlier fencer is not known. */
-  #deadlineMs = -Infinity
+  /** `-Infinity` at startup: the deadlines of an earlier fencer are not known. */
+  #acknowledgedMs = -Infinity
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, PendingKill>()
 
-  handle({ deadlineMs, guard, drop }: FencerRequest, nowMs: number): FencerResponse {
+  handle({ acknowledgedMs, guard, drop }: FencerRequest, nowMs: number): FencerResponse {
     this.#fenceIfExpired(nowMs)
     const dropped = drop.flatMap((id) => this.#fenced.get(id) ?? [])
     for (const id of drop) {
       this.#guarded.delete(id)
       this.#fenced.delete(id)
     }
-    if (deadlineMs !== undefined) this.#deadlineMs = Math.max(this.#deadlineMs, deadlineMs)
+    if (acknowledgedMs !== undefined)
+      this.#acknowledgedMs = Math.max(this.#acknowledgedMs, acknowledgedMs)
     for (const container of guard) {
       if (this.#fenced.has(container.id)) continue
       const isFull = this.#guarded.size + this.#fenced.size >= guardedMax
@@ -90,20 +92,20 @@ export class FencerState {
   }
 
   /**
-   * Moves the deadline earlier by `forMs`, the time for which the machine was suspended. The monotonic clock did not
+   * Moves the deadlines earlier by `forMs`, the time for which the machine was suspended. The monotonic clock did not
    * advance meanwhile.
    */
   addSuspendedTime(forMs: number): void {
-    this.#deadlineMs -= forMs
+    this.#acknowledgedMs -= forMs
   }
 
   takeActions(nowMs: number): FencerActions {
     this.#fenceIfExpired(nowMs)
-    const terminate: string[] = []
+    const terminate: GuardedContainer[] = []
     const kill: string[] = []
     for (const pending of this.#fenced.values()) {
       if (pending.killAtMs <= nowMs) kill.push(pending.id)
-      else if (!pending.hasStopSignal) terminate.push(pending.id)
+      else if (!pending.hasStopSignal) terminate.push(pending)
       pending.hasStopSignal = true
     }
     return { terminate, kill }
@@ -111,18 +113,23 @@ export class FencerState {
 
   /** When to call `takeActions` next; undefined while no container is guarded or fenced. */
   nextActionMs(nowMs: number): number | undefined {
-    if (this.#fenced.size > 0) return nowMs + killEveryMs
-    return this.#guarded.size > 0 ? this.#deadlineMs : undefined
+    const timeoutMs = Math.min(...this.#guarded.values().map((each) => each.timeoutMs))
+    const deadlineMs = this.#guarded.size > 0 ? this.#acknowledgedMs + timeoutMs : undefined
+    return this.#fenced.size > 0
+      ? Math.min(nowMs + killEveryMs, deadlineMs ?? Infinity)
+      : deadlineMs
   }
 
   #fenceIfExpired(nowMs: number): void {
-    if (nowMs < this.#deadlineMs) return
-    const isDeadlineUnknown = this.#deadlineMs === -Infinity
-    for (const { id, unit, graceMs } of this.#guarded.values()) {
-      const lateMs = isDeadlineUnknown ? 0 : Math.round(nowMs - this.#deadlineMs)
-      const killAtMs = isDeadlineUnknown ? nowMs + graceMs : this.#deadlineMs + graceMs
-      this.#fenced.set(id, { id, unit, lateMs, killAtMs, hasStopSignal: false })
+    for (const container of this.#guarded.values()) {
+      const { id, timeoutMs, graceMs } = container
+      const deadlineMs =
+        this.#acknowledgedMs === -Infinity ? nowMs : this.#acknowledgedMs + timeoutMs
+      if (nowMs < deadlineMs) continue
+      const killAtMs = deadlineMs + graceMs
+      const lateMs = Math.max(0, Math.round(nowMs - killAtMs))
+      this.#guarded.delete(id)
+      this.#fenced.set(id, { ...container, lateMs, killAtMs, hasStopSignal: false })
     }
-    this.#guarded.clear()
   }
 }

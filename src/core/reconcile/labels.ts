@@ -4,6 +4,7 @@
  */
 import { parseJson } from '../../base/encoding/parse-json.ts'
 import { memoize } from '../../base/collections/memoize.ts'
+import type { FencingTimes } from '../../base/units/fencing-times.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
 import type { StopHooks, StopRule } from '../../base/units/lifecycle.ts'
 import type { Generation, UnitName } from '../../base/ids.ts'
@@ -35,10 +36,10 @@ export interface Ownership {
    */
   readonly stop: StopRule
   /**
-   * The grace period for stopping the container when its machine is partitioned from the cluster (fencing). Present
+   * The times for stopping the container when its machine is partitioned from the cluster (fencing). Present
    * only if the unit must never run on two machines at once.
    */
-  readonly fenceGraceMs?: number
+  readonly fence?: FencingTimes
   readonly overlay?: Attachment
   /** The settings of the container's networks, by name. Only networks that an agent has created are listed. */
   readonly networks?: ReadonlyMap<string, string>
@@ -84,7 +85,8 @@ export function writeLabels(owner: Ownership): Record<string, string> {
     'jangada.stop-before': owner.stop.before.join(','),
     'jangada.stop-signal': owner.stop.signal ?? '',
     'jangada.stop-grace-ms': String(owner.stop.graceMs ?? forEver),
-    'jangada.fence-grace-ms': String(owner.fenceGraceMs ?? ''),
+    'jangada.fence-timeout-ms': String(owner.fence?.timeoutMs ?? ''),
+    'jangada.fence-grace-ms': String(owner.fence?.graceMs ?? ''),
     ...overlayLabels(owner.overlay),
     ...networkLabels(owner.networks),
   }
@@ -153,6 +155,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
   if (generation === undefined || restarts === undefined || signal === undefined) return undefined
   if (graceMs === undefined && graceText !== forEver) return undefined
   const fenceGraceMs = readCount(labels['jangada.fence-grace-ms'])
+  const timeoutMs = readCount(labels['jangada.fence-timeout-ms']) ?? 0
   const before = labels['jangada.stop-before'] ?? ''
   const engineInstance = labels[engineInstanceLabel] ?? ''
   const overlay = readAttachment(labels)
@@ -174,7 +177,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
     ...(overlay && { overlay }),
     ...(networksText !== '' && { networks: readNetworks(networksText) }),
     ...(engineInstance !== '' && { engineInstance }),
-    ...(fenceGraceMs === undefined ? {} : { fenceGraceMs }),
+    ...(fenceGraceMs === undefined ? {} : { fence: { timeoutMs, graceMs: fenceGraceMs } }),
   }
 }
 

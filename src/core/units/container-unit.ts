@@ -28,7 +28,7 @@ import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/o
 import { readExclusions } from './sections/exclusions.ts'
 import { readOtherData } from './other-data.ts'
 import { readUntiedPaths, withHostPaths } from './sections/host-paths.ts'
-import { readFencing } from './sections/fencing.ts'
+import { failoverFencing, readFencing } from './sections/fencing.ts'
 import {
   replaceFlagWithKey,
   hasContainerSection,
@@ -185,11 +185,11 @@ function readSpec(
   checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
-  const architecture = architectureOfBuiltImage(run.image ?? '') ?? run.architecture
+  const policy = readVolumePolicy(options, needs, settings.placement.global, diagnostics.error)
   return {
     ...settings,
     ...untied,
-    placement: { ...settings.placement, ...(architecture && { architectures: [architecture] }) },
+    placement: placementOf({ ...settings, ...policy }, run, options),
     runsAs: 'container',
     image: run.image ?? container.words.map(formatUnexpanded).join(' '),
     registries: registriesOf(run, steps, check.resolver, settings.environmentFiles.length > 0),
@@ -205,11 +205,25 @@ function readSpec(
     ...(mayPublishPorts(run) && { mayPublishPorts: true }),
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
-    ...readVolumePolicy(options, needs, settings.placement.global, diagnostics.error),
+    ...policy,
     ...readOtherData({ ...run, perMachineVolumes: check.perMachineVolumes }, untied),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],
     steps,
+  }
+}
+
+/** Adds the rules that depend on the container's image and volumes. */
+function placementOf(
+  settings: Parameters<typeof failoverFencing>[1],
+  run: RunLine,
+  options: readonly LocatedOption[],
+): ContainerUnitSpec['placement'] {
+  const architecture = architectureOfBuiltImage(run.image ?? '') ?? run.architecture
+  return {
+    ...settings.placement,
+    ...failoverFencing(options, settings),
+    ...(architecture && { architectures: [architecture] }),
   }
 }
 

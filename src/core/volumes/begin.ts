@@ -264,10 +264,11 @@ function requireOneWriter(
 export function bundleLoss(situation: Situation, snapshot: string): VolumeLoss {
   const { bundle, records, nowMs } = situation
   // A unit without fencing may have written until the operator switched its machine off.
-  const graces = bundle.users.map(({ rules }) => rules.fencingGraceMs)
-  const fencingGraceMs = unfencedOf(situation) ? Infinity : Math.max(0, ...new Set(graces))
+  const writers = bundle.users.filter(({ volumes }) => volumes.length > 0)
+  const times = writers.map(({ rules }) => rules.fencingTimeoutMs + rules.fencingGraceMs)
+  const fencedAfterMs = unfencedOf(situation) ? Infinity : Math.max(0, ...new Set(times))
   const owner = situation.machine(records[0]?.machine ?? '')
-  const loss = lossOf(snapshot, owner, { fencingGraceMs, nowMs })
+  const loss = lossOf(snapshot, owner, { fencedAfterMs, nowMs })
   const set = wholeSetOf(situation)
   const lastRound = set && lastRoundOf(snapshot, set, situation)
   if (lastRound === undefined) return loss

@@ -14,7 +14,13 @@ export interface VolumeUser {
   readonly volumes: readonly string[]
   readonly rules: Pick<
     PlacementRules,
-    'group' | 'machineOf' | 'fencing' | 'fencingGraceMs' | 'metadata' | 'excludedMetadata'
+    | 'group'
+    | 'machineOf'
+    | 'fencing'
+    | 'fencingTimeoutMs'
+    | 'fencingGraceMs'
+    | 'metadata'
+    | 'excludedMetadata'
   >
   readonly policy: VolumePolicy | undefined
   readonly image: string

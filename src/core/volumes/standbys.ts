@@ -13,8 +13,6 @@ export interface Machines {
 
 /** A standby is not replaced during a reboot, because its replacement would need a full copy. */
 export const replaceStandbyAfterMs = 120_000
-/** A machine counts as lost at least a second after its last heartbeat, and its fencer stops the units within three. */
-const writesAfterLostMs = 2000
 
 export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
   machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
@@ -29,15 +27,21 @@ export const readyCopies = (set: VolumeSet, machines: Machines) =>
     })
     .toSorted((a, b) => newestFirst(a.snapshot, b.snapshot))
 
-/** What a failover to this snapshot loses. An owner that is ready has lost its data at an unknown time. */
+/**
+ * What a failover to this snapshot loses. A lost owner may write for `fencedAfterMs` after its last heartbeat, and the kill
+ * takes less than the second that had passed when it was lost. An owner that is ready has lost its data at an unknown time.
+ */
 export function lossOf(
   snapshot: string,
   owner: MachineRecord | undefined,
-  { fencingGraceMs, nowMs }: { readonly fencingGraceMs: number; readonly nowMs: number },
+  { fencedAfterMs, nowMs }: { readonly fencedAfterMs: number; readonly nowMs: number },
 ): VolumeLoss {
   const copyMs = parseSnapshotId(snapshot).takenMs
   const lostMs = owner === undefined || owner.status === 'ready' ? nowMs : owner.statusSinceMs
-  const lastWriteMs = Math.min(nowMs, lostMs + writesAfterLostMs + fencingGraceMs)
+  const mayStillWrite =
+    owner !== undefined && owner.status !== 'ready' && !owner.seenOff && fencedAfterMs < Infinity
+  const fencedMs = Math.min(lostMs, nowMs) + fencedAfterMs
+  const lastWriteMs = mayStillWrite ? fencedMs : Math.min(nowMs, fencedMs)
   // A copy from the future shows a wrong clock. The difference is then the best estimate.
   return { copyMs, lossMs: copyMs > nowMs ? copyMs - nowMs : Math.max(0, lastWriteMs - copyMs) }
 }

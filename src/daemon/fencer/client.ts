@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import net from 'node:net'
 import { describeError, JangadaError } from '../../base/errors.ts'
+import type { FencingTimes } from '../../base/units/fencing-times.ts'
 import type { FencerResponse } from '../../core/liveness/fencer.ts'
 import { isBinary } from '../../platform/assets.ts'
 import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
@@ -13,8 +14,14 @@ import type { Fencer } from '../../ports/host/fencer.ts'
 import { kernelMonotonicMs } from '../../platform/clock.ts'
 import { LineReader, pidFile, readResponse, encodeRequest } from './messages.ts'
 
-/** A fencer that does not answer in this time is considered dead; the agent starts another. */
-const responseTimeoutMs = 1000
+/**
+ * A fencer that does not answer in this time is considered dead, and the agent starts another. On a busy machine that
+ * takes long, so the agent is as patient as the units' timeouts allow.
+ */
+const responseTimeoutMs = (guard: readonly FencingTimes[]): number =>
+  guard.length === 0
+    ? 1000
+    : Math.max(1000, Math.min(5000, ...guard.map(({ timeoutMs }) => timeoutMs / 3)))
 /**
  * If a timer fires this late, the machine was suspended. The fencer was suspended too, so its timeout starts over.
  */
@@ -44,13 +51,17 @@ export class FencerClient implements Fencer {
     this.#clock = clock
   }
 
-  async send({ deadlineMs, guard, drop }: Parameters<Fencer['send']>[0]): Promise<FencerResponse> {
+  async send({
+    acknowledgedMs,
+    guard,
+    drop,
+  }: Parameters<Fencer['send']>[0]): Promise<FencerResponse> {
     const socket = await this.#connect()
-    // Convert the deadline from the agent's clock, which starts with its process, to the kernel's clock, which the
+    // Convert the time from the agent's clock, which starts with its process, to the kernel's clock, which the
     // fencer shares.
     const shiftMs = kernelMonotonicMs() - this.#clock.monotonicMs()
     const request = {
-      deadlineMs: deadlineMs === undefined ? undefined : deadlineMs + shiftMs,
+      acknowledgedMs: acknowledgedMs === undefined ? undefined : acknowledgedMs + shiftMs,
       guard,
       drop,
     }
@@ -59,7 +70,7 @@ export class FencerClient implements Fencer {
     const answered = new Promise<FencerResponse>((resolve, reject) => {
       this.#pendingRequests.set(number, { resolve, reject })
     })
-    const timer = this.#afterRunningFor(responseTimeoutMs, () => {
+    const timer = this.#afterRunningFor(responseTimeoutMs(guard), () => {
       this.#isUnresponsive = true
       socket.destroy(fencerDownError('it does not answer'))
     })

@@ -36,25 +36,26 @@ export const encodeRequest = ({ number, request }: NumberedRequest): string =>
  */
 export function readRequest(line: string): NumberedRequest {
   const parsed = JSON.parse(line) as Record<string, unknown>
-  const { number, deadlineMs, guard, drop } = parsed
+  const { number, acknowledgedMs, guard, drop } = parsed
   assert(
     typeof number === 'number' && Array.isArray(guard) && Array.isArray(drop),
     'the line is a request',
   )
   assert(
-    deadlineMs === undefined || typeof deadlineMs === 'number',
-    'the deadline is a time or missing',
+    acknowledgedMs === undefined || typeof acknowledgedMs === 'number',
+    'the acknowledgement is a time or missing',
   )
   const guarded = guard.map((each: Record<string, unknown>) => {
-    const { id, unit, graceMs } = each
+    const { id, unit, timeoutMs, graceMs, stopSignal } = each
     assert(
       typeof id === 'string' && typeof unit === 'string',
       'a guarded container has an id and a unit',
     )
     assert(typeof graceMs === 'number' && graceMs >= 0, 'a guarded container has a grace period')
-    return { id, unit, graceMs }
+    assert(typeof timeoutMs === 'number' && timeoutMs >= 0, 'a guarded container has a timeout')
+    return { id, unit, timeoutMs, graceMs, ...(typeof stopSignal === 'string' && { stopSignal }) }
   })
-  return { number, request: { deadlineMs, guard: guarded, drop: drop.map(String) } }
+  return { number, request: { acknowledgedMs, guard: guarded, drop: drop.map(String) } }
 }
 
 export function readResponse(line: string): FencerResponse & { readonly number: number } {

@@ -94,7 +94,8 @@ class FencerProcess {
     const { terminate, kill } = this.#state.takeActions(nowMs)
     // Delete the file that allows systemd to start a host unit. Otherwise systemd would restart the unit after the
     // kill.
-    for (const id of [...terminate, ...kill]) this.#hostUnits.revokePermit(id)
+    for (const id of [...terminate.map((each) => each.id), ...kill])
+      this.#hostUnits.revokePermit(id)
     if (kill.length > 0) this.#killer.kill(kill)
     if (terminate.length > 0) this.#killer.terminate(terminate)
     const nextMs = this.#state.nextActionMs(nowMs)

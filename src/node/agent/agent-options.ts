@@ -30,6 +30,7 @@ import type { NameService } from './overlay/name-service.ts'
 import type { ProxyRoutesOptions } from './overlay/proxy-routes.ts'
 import type { VolumeStore } from '../../ports/engine/volume-store.ts'
 import type { VolumeAgent } from '../volumes/volume-agent.ts'
+import type { ReportLoopOptions } from './status/report-loop.ts'
 
 /**
  * Facts about this machine that the caller passes in. The agent reads the other facts from the host and the
@@ -100,6 +101,7 @@ export interface AgentOptions
   readonly caKeyHash?: () => string | undefined
   readonly certificateExpiresMs?: () => number
   readonly heartbeats: HeartbeatTransport
+  readonly sendReports: ReportLoopOptions['sendReports']
   /** Asks the voters for a secret of a unit. */
   readonly fetchSecret: UnitSecretsOptions['fetchSecret']
   readonly secretFiles: SecretFiles

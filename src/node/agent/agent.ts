@@ -38,6 +38,7 @@ import { silentForMsMax } from '../replica/heartbeat-messages.ts'
 import { countEngineCalls, countReconcile, type ReconcileCause } from './agent-metrics.ts'
 import type { AgentOptions } from './agent-options.ts'
 import { EngineWatch, noLiveRestoreEvent } from './engine/watch.ts'
+import { ReportLoop } from './status/report-loop.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
 import { resolveContainer } from './unit-container.ts'
 import { earlierFileError, ExecSessions } from './exec/exec.ts'
@@ -102,7 +103,7 @@ interface UnitResources {
 }
 
 export class Agent {
-  readonly #options: AgentOptions & RetryContext
+  readonly #options: AgentOptions & RetryContext & { readonly processId: string }
   readonly usage: Usage
   readonly exec: ExecSessions
   readonly runs: UnitRuns
@@ -113,6 +114,7 @@ export class Agent {
   readonly #placedUnits: PlacedUnits
   readonly #engineWatch: EngineWatch
   readonly #heartbeatLoop: HeartbeatLoop
+  readonly #reportLoop: ReportLoop
   readonly #fence: Fence
   readonly #hostUnits: HostUnitRunner
   readonly #registration: Registration
@@ -152,7 +154,8 @@ export class Agent {
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
-    this.#options = { ...options, containers, signal: this.#stop.signal }
+    const processId = toHex(options.entropy.bytes(processIdBytes))
+    this.#options = { ...options, containers, processId, signal: this.#stop.signal }
     const { clock, log, host } = options
     this.#hostFacts = host.facts()
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
@@ -204,6 +207,7 @@ export class Agent {
     this.floatingAddresses = this.#createFloatingAddresses()
     this.#registration = this.#createRegistration()
     this.#heartbeatLoop = this.#createHeartbeatLoop()
+    this.#reportLoop = this.#createReportLoop()
   }
 
   /** Starts all loops and returns immediately. They run until `stop`. */
@@ -478,24 +482,31 @@ export class Agent {
     })
   }
 
+  #createReportLoop(): ReportLoop {
+    return new ReportLoop({
+      ...this.#options,
+      reports: this.#reports,
+      bootId: async () => (await this.#hostFacts).bootId,
+    })
+  }
+
   #createHeartbeatLoop(): HeartbeatLoop {
     const options = this.#options
     const { clock, log, metrics } = options
     return new HeartbeatLoop({
       machineId: options.machineId,
-      processId: toHex(options.entropy.bytes(processIdBytes)),
+      processId: options.processId,
       clock,
       log,
       metrics,
       transport: options.heartbeats,
-      reports: this.#reports,
       conditions: () => this.#machineConditions.reported,
       bootId: async () => (await this.#hostFacts).bootId,
       memberId: options.memberId,
       machines: options.machines,
       onRegister: () => this.#registration.request(),
       onDuplicateIdentity: options.onDuplicateIdentity,
-      isGuarding: () => this.#fence.isGuarding,
+      onAnswered: (voter, term) => this.#reportLoop.onHeartbeatAnswered(voter, term),
       onNewLeader: () => this.#resources.jobInstances.onNewLeader(),
       onAcknowledged: (sentMs) => this.#fence.extendDeadline(sentMs),
     })
@@ -763,7 +774,7 @@ export class Agent {
     if (containers) addresses.proxyRoutes.setUnits([...unitStates.keys()])
     for (const action of result.actions) actionRunner.carryOut(action)
     if (containers) jobInstances.update(desired, containers, result.history, reported)
-    if (hasChanged) this.#heartbeatLoop.sendSoon()
+    if (hasChanged) this.#reportLoop.sendSoon()
     this.#foreignContainers.report(result.foreignContainerIds)
     metrics.gauge('jangada_agent_units', unitStates.size)
     this.#reconcileTimer?.cancel()
@@ -805,7 +816,7 @@ export class Agent {
       const state = stateAfterReboot(stored, clock.wallMs())
       if (state !== undefined && !reported.has(unit)) this.#reports.set(state, clock.monotonicMs())
     }
-    this.#heartbeatLoop.sendSoon()
+    this.#reportLoop.sendSoon()
   }
 
   /** Updates the reported unit states and writes events. Returns true when a report has changed. */

@@ -1,20 +1,22 @@
 /**
  * The agent's side of fencing: tells the fencer, a separate process, which containers to guard. To guard a container
- * means to kill it when a deadline passes. Each acknowledged heartbeat postpones the deadline. A unit that must never
+ * means to stop it when its deadline passes. Each acknowledged heartbeat postpones the deadlines. A unit that must never
  * run twice starts only while heartbeats are acknowledged. Its placement must also have been read after the last gap in
  * the acknowledgements, because the leader may have removed the placement while the machine was out of contact.
  */
+import { setNewest } from '../../base/collections/set-newest.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { describeError } from '../../base/errors.ts'
 import type { WaitReason } from '../../base/units/run.ts'
 import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
-import { deadlines, killAllowanceMs } from '../../core/liveness/deadlines.ts'
-import type {
-  FencedContainer,
-  FencerResponse,
-  GuardedContainer,
+import { deadlines, fenceMs, killMs } from '../../core/liveness/deadlines.ts'
+import {
+  type FencedContainer,
+  type FencerResponse,
+  type GuardedContainer,
+  guardedMax,
 } from '../../core/liveness/fencer.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import { generationOf, placements } from '../../core/records/keyspace.ts'
@@ -29,10 +31,18 @@ import type { StoreAccess } from '../replica/store-access.ts'
 
 /**
  * How long a new agent waits for its first acknowledged heartbeat before it sends the first request to the
- * fencer. This timeout plus the agent's restart time is less than `fenceMs`
+ * fencer. This timeout plus the agent's restart time is less than `fenceMsMin`
  * (`core/liveness/deadlines.ts`).
  */
 const firstHeartbeatTimeoutMs = 750
+
+/** Without acknowledgements, a request still goes out this often. It replaces a fencer that has died. */
+const requestEveryMs = 1000
+
+/** Allows starts until the acknowledgements have a gap of `timeoutMs`. */
+export interface Permit {
+  readonly timeoutMs: number
+}
 
 export interface FenceOptions {
   readonly machineId: MachineId
@@ -40,6 +50,7 @@ export interface FenceOptions {
   readonly store: Pick<StoreAccess, 'range'>
   readonly clock: Clock
   readonly log: Log
+  readonly signal: AbortSignal
   readonly machines: Pick<KnownMachines, 'readyCount'>
   /** Called when containers were fenced, and when the first request to the fencer has succeeded or failed. */
   readonly onChange: () => void
@@ -52,13 +63,10 @@ export interface FenceOptions {
 
 export class Fence {
   readonly #options: FenceOptions
-  #deadlineMs = -Infinity
-  /**
-   * The number of times that the deadline has passed. A placement that was read before the deadline last
-   * passed no longer permits a start.
-   */
-  #expiries = 0
-  #isExpired = true
+  /** When the last acknowledged heartbeat was sent. */
+  #acknowledgedMs = -Infinity
+  /** The valid permits, by their timeout. A placement that was read before such a gap no longer permits a start. */
+  readonly #permits = new Map<number, Permit>()
   /** Containers that the fencer guards or is about to guard. Invariant: none of them is also in `#fenced`. */
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, FencedContainer>()
@@ -76,10 +84,12 @@ export class Fence {
   readonly #requestTask = new CoalescedTask(() => this.#sendRequestSafely())
   readonly #createdMs: number
   #firstRequestTimer: Timer | undefined
+  #nextRequestTimer: Timer | undefined
 
   constructor(options: FenceOptions) {
     this.#options = options
     this.#createdMs = options.clock.monotonicMs()
+    options.signal.addEventListener('abort', () => this.#nextRequestTimer?.cancel(), { once: true })
   }
 
   /**
@@ -91,17 +101,11 @@ export class Fence {
     return new Set(this.#fenced.keys())
   }
 
-  get isGuarding(): boolean {
-    return this.#guarded.size > 0
-  }
-
   /** Moves the deadline. Called when a heartbeat that was sent at `sentMs` has been acknowledged. */
   extendDeadline(sentMs: number): void {
     this.#checkDeadline()
-    const { fenceMs } = deadlines(this.#options.machines.readyCount)
-    this.#deadlineMs = Math.max(this.#deadlineMs, sentMs + fenceMs)
-    this.#isExpired = this.#options.clock.monotonicMs() >= this.#deadlineMs
-    if (this.isGuarding) this.#requestTask.request()
+    this.#acknowledgedMs = Math.max(this.#acknowledgedMs, sentMs)
+    if (this.#guarded.size > 0) this.#requestTask.request()
   }
 
   /**
@@ -115,10 +119,11 @@ export class Fence {
     for (const container of containers) {
       const { id, state } = container
       const owner = ownerOf(container)
-      if (owner?.fenceGraceMs === undefined) continue
+      if (owner?.fence === undefined) continue
       hasUnitsWithFencing = true
-      if (hasEnded(state) || this.#guarded.has(id) || this.#fenced.has(id)) continue
-      this.#guarded.set(id, { id, unit: owner.unit, graceMs: owner.fenceGraceMs })
+      if (hasEnded(state) || this.#fenced.has(id)) continue
+      const stopSignal = owner.stop.signal ?? container.stopSignal ?? 'SIGTERM'
+      this.#guarded.set(id, { id, unit: owner.unit, ...owner.fence, stopSignal })
     }
     for (const id of this.#guarded.keys()) {
       const state = containersById.get(id)?.state
@@ -156,13 +161,13 @@ export class Fence {
   }
 
   /**
-   * Resolves with a permit to pass to `guard`. The permit is the current value of `#expiries`, so it becomes invalid
-   * when the deadline next passes. Rejects with `StartNotAllowed` if the unit is not allowed to start here now.
+   * Resolves with a permit to pass to `guard`.  Rejects with `StartNotAllowed` if the unit is not allowed to start here now.
    */
-  async permit(unit: UnitName, generation: Generation): Promise<number> {
+  async permit(unit: UnitName, generation: Generation, timeoutMs: number): Promise<Permit> {
     this.#checkDeadline()
-    if (this.#isExpired) throw new StartNotAllowed()
-    const permit = this.#expiries
+    if (this.#hasExpired(timeoutMs)) throw new StartNotAllowed()
+    const permit = this.#permits.get(timeoutMs) ?? { timeoutMs }
+    setNewest(this.#permits, timeoutMs, permit, guardedMax)
     const placement = await this.#placement(unit)
     const isSamePlacement = placement !== undefined && generationOf(placement) === generation
     const mayRun =
@@ -185,7 +190,7 @@ export class Fence {
    * Resolves when the fencer guards the container, which may then start. Rejects with `StartNotAllowed` when
    * the container must not start. In both cases the caller must call `startEnded` afterwards.
    */
-  async guard(permit: number, container: GuardedContainer): Promise<void> {
+  async guard(permit: Permit, container: GuardedContainer): Promise<void> {
     const { id } = container
     // A host unit has the same id at every start. It can start only after the fencer has forgotten its previous run.
     if (this.#fenced.has(id) || this.#dropped.has(id)) throw new StartNotAllowed()
@@ -212,9 +217,17 @@ export class Fence {
     this.#starting.delete(id)
   }
 
-  #isPermitValid(permit: number): boolean {
+  #isPermitValid(permit: Permit): boolean {
     this.#checkDeadline()
-    return !this.#isExpired && this.#expiries === permit
+    return this.#permits.get(permit.timeoutMs) === permit
+  }
+
+  #fenceMs(timeoutMs: number): number {
+    return fenceMs(deadlines(this.#options.machines.readyCount), timeoutMs)
+  }
+
+  #hasExpired(timeoutMs: number): boolean {
+    return this.#options.clock.monotonicMs() >= this.#acknowledgedMs + this.#fenceMs(timeoutMs)
   }
 
   /**
@@ -225,23 +238,23 @@ export class Fence {
   #scheduleFirstRequest(): void {
     const { clock } = this.#options
     const remainingMs = this.#createdMs + firstHeartbeatTimeoutMs - clock.monotonicMs()
-    if (this.#deadlineMs !== -Infinity || remainingMs <= 0) {
+    if (this.#acknowledgedMs !== -Infinity || remainingMs <= 0) {
       this.#firstRequestTimer?.cancel()
       this.#requestTask.request()
     } else this.#firstRequestTimer ??= clock.after(remainingMs, () => this.#requestTask.request())
   }
 
-  /**
-   * Marks all guarded containers as fenced once the deadline has passed. The fencer applies the same
-   * deadline.
-   */
+  /** Marks the containers whose deadline has passed as fenced. The fencer applies the same deadlines. */
   #checkDeadline(): void {
-    if (this.#isExpired || this.#options.clock.monotonicMs() < this.#deadlineMs) return
-    this.#isExpired = true
-    this.#expiries += 1
-    if (this.#guarded.size === 0) return
-    for (const { id, unit } of this.#guarded.values()) this.#markFenced({ id, unit, lateMs: 0 })
-    this.#requestTask.request()
+    // Only the fencer knows the deadlines of the previous agent.
+    if (this.#acknowledgedMs === -Infinity || !this.#hasExpired(0)) return
+    for (const timeoutMs of this.#permits.keys())
+      if (this.#hasExpired(timeoutMs)) this.#permits.delete(timeoutMs)
+    const expired = [...this.#guarded.values()].filter(({ timeoutMs }) =>
+      this.#hasExpired(timeoutMs),
+    )
+    for (const { id, unit } of expired) this.#markFenced({ id, unit, lateMs: 0 })
+    if (expired.length > 0) this.#requestTask.request()
   }
 
   #markFenced(container: FencedContainer): void {
@@ -273,11 +286,17 @@ export class Fence {
   }
 
   async #sendRequest(): Promise<FencerResponse> {
-    const { fencer, onChange } = this.#options
+    const { fencer, clock, signal, onChange } = this.#options
     const drop = [...this.#dropped]
-    const deadlineMs = this.#deadlineMs === -Infinity ? undefined : this.#deadlineMs
-    const guard = [...this.#guarded.values()]
-    const response = await fencer.send({ deadlineMs, guard, drop })
+    const acknowledgedMs = this.#acknowledgedMs === -Infinity ? undefined : this.#acknowledgedMs
+    const guard = [...this.#guarded.values()].map((each) => ({
+      ...each,
+      timeoutMs: this.#fenceMs(each.timeoutMs),
+    }))
+    this.#nextRequestTimer?.cancel()
+    if (guard.length > 0 && !signal.aborted)
+      this.#nextRequestTimer = clock.after(requestEveryMs, () => this.#requestTask.request())
+    const response = await fencer.send({ acknowledgedMs, guard, drop })
     const isFirst = !this.#isFirstRequestDone
     this.#isFirstRequestDone = true
     const hasNewContainers = this.#recordFenced(response.fenced)
@@ -329,9 +348,9 @@ export function fencedEvent(
   machineName: string,
   { unit, lateMs }: FencedContainer,
 ): Parameters<typeof putEvent>[1] {
-  // A replacement starts at least `killAllowanceMs(0)` after the deadline, so a unit that was stopped by then has not
+  // A replacement starts at least `killMs` after the grace period, so a unit that was stopped by then has not
   // run twice.
-  if (lateMs <= killAllowanceMs(0)) {
+  if (lateMs <= killMs) {
     const message = `${unit} was stopped on ${machineName}, because no voter acknowledged its heartbeats for too long (Fencing=stop)`
     return { kind: 'unit.fenced', severity: 'warning', message, unit, machine }
   }

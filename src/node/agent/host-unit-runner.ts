@@ -8,6 +8,7 @@ import { describeError } from '../../base/errors.ts'
 import { fenceSliceOf, hostUnitLabel, type InstalledHostUnit } from '../../base/units/host-units.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
+import { fencingTimesOf } from '../../base/units/placement-rules.ts'
 import type { GuardedContainer } from '../../core/liveness/fencer.ts'
 import { isRunning } from '../../core/reconcile/history.ts'
 import {
@@ -278,10 +279,13 @@ export class HostUnitRunner {
     systemdRequires: readonly string[],
   ): Promise<void> {
     const { clusterId, machineId, hostUnits, address, fence } = this.#options
-    const { fencing, fencingGraceMs: graceMs } = spec.placement
-    const guarded = fencing === 'stop' ? { id: this.#fenceIdOf(name), graceMs } : undefined
+    const times = fencingTimesOf(spec.placement)
+    const guarded = times && { id: this.#fenceIdOf(name), ...times }
     if (guarded !== undefined) {
-      await fence.guard(await fence.permit(name, generation), { ...guarded, unit: name })
+      await fence.guard(await fence.permit(name, generation, guarded.timeoutMs), {
+        ...guarded,
+        unit: name,
+      })
     }
     const text = installedFile(spec, {
       machineId,

@@ -6,6 +6,7 @@ import { blobOfImage } from '../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
+import { fencingTimesOf } from '../../base/units/placement-rules.ts'
 import {
   givenNameLabel,
   jobLabel,
@@ -130,8 +131,8 @@ function withAgentValues(
 ): ContainerSpec {
   const { placement } = spec
   const owner = { clusterId, unit, generation, hash, bootId, restarts, stop }
-  const fenceGraceMs = placement.fencing === 'stop' ? placement.fencingGraceMs : undefined
-  const labels = writeLabels(fenceGraceMs === undefined ? owner : { ...owner, fenceGraceMs })
+  const fence = fencingTimesOf(placement)
+  const labels = writeLabels({ ...owner, ...(fence && { fence }) })
   const variables = {
     JANGADA_UNIT: unit,
     JANGADA_GENERATION: String(generation),

@@ -517,6 +517,7 @@ const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` sect
     ['keep', 'stop'],
     '`stop`: the unit is stopped when its machine is partitioned from the cluster.',
   ),
+  fencingTimeoutMs: number('How long its machine may be cut off before the unit is fenced.'),
   fencingGraceMs: number('The time between the stop signal and SIGKILL when the unit is fenced.'),
   minAvailable: integer(
     'A drain, a move or a preemption stops the instance only if at least this many other instances are available.',

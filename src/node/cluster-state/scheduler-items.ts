@@ -89,11 +89,12 @@ const failedAttemptOn = (machine: string | undefined): Crashes | undefined =>
 
 /** Pins an ended job instance to the machine that has its result. Of the unit file's rules, only fencing still applies. */
 const rulesOfEndedInstance = (
-  { rules: { fencing, fencingGraceMs } }: SchedulerUnit,
+  { rules: { fencing, fencingTimeoutMs, fencingGraceMs } }: SchedulerUnit,
   machine: string,
 ): SchedulerUnit['rules'] => ({
   ...defaultPlacementRules,
   fencing,
+  fencingTimeoutMs,
   fencingGraceMs,
   machineId: machine,
 })

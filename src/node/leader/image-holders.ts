@@ -5,7 +5,7 @@
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { isActive } from '../../base/units/run.ts'
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
-import type { UnitReport } from '../replica/heartbeat-messages.ts'
+import type { UnitReport } from '../replica/report-messages.ts'
 import { digestName } from '../../base/units/image-digests.ts'
 
 /**

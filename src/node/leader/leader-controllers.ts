@@ -10,6 +10,7 @@ import type { BootIdentities } from '../../core/liveness/boot-identities.ts'
 import type { Command } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
+import type { LeaderReportHandler } from '../replica/report-relay.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { CertificateController, type CertificatePorts } from './certificates.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
@@ -98,6 +99,11 @@ export class LeaderControllers {
     return liveness === undefined
       ? undefined
       : (heartbeats) => liveness.handleHeartbeats(heartbeats)
+  }
+
+  /** Undefined until the controllers run. */
+  get handleReports(): LeaderReportHandler | undefined {
+    return this.#liveness?.handleReports
   }
 
   /** Undefined until the controllers run. */

@@ -1,34 +1,16 @@
 /** The calls that carry heartbeats between agents, voters and the leader, with their schemas. */
 import * as Type from 'typebox'
-import { utf8Length } from '../../base/encoding/bytes.ts'
 import { deadlines } from '../../core/liveness/deadlines.ts'
 import { schemaGuard, withKnownFields } from '../../core/records/schema-guard.ts'
 import { conditionsMax, reportedConditionSchema } from '../../core/records/schemas/machine.ts'
-import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/heartbeat-table.ts'
 import type { BootIdentity } from '../../core/liveness/boot-identities.ts'
 import { checker, defineCall, noRequest, unchecked } from '../wire/calls.ts'
 import { kernelProbeTimeoutMs } from '../wire/peer-connections.ts'
 
-/** The maximum number of unit states in one heartbeat. Any more wait for the next heartbeat. */
-export const maxStatesPerHeartbeat = 256
-/** The maximum size of the reports in one heartbeat; see `bytesOfReport`. Any more wait too. */
-export const maxReportBytesPerHeartbeat = 262_144
-/** The maximum size of one report. The longest state that an agent writes is about half of this. */
-const reportBytesMax = 16_384
 export const maxHeartbeatsPerRelay = 4096
 /** The longest silence that an agent may announce, for example before it restarts. */
 export const silentForMsMax = 60_000
-
-const unitReportSchema = Type.Union([
-  Type.Object({ kind: Type.Literal('state'), state: unitStateSchema }),
-  /** The unit is no longer placed on this machine and has no container there. */
-  Type.Object({ kind: Type.Literal('gone'), unit: Type.String({ maxLength: 1024 }) }),
-])
-export type UnitReport = Type.Static<typeof unitReportSchema>
-
-/** The size of the report as JSON, which is how the store holds it. */
-export const bytesOfReport = (report: UnitReport): number => utf8Length(JSON.stringify(report))
 
 /** Only ASCII, so that decoding and encoding the text cannot change its length. */
 const printable = '^[ -~]*$'
@@ -36,20 +18,22 @@ const printable = '^[ -~]*$'
 const positionFields = {
   /** Identifies the agent's process: a random name chosen at start-up. */
   run: Type.String({ minLength: 1, maxLength: 64, pattern: printable }),
-  /** Grows with each heartbeat of that process: 1 is the first. */
+  /** Grows with each such message of that process: 1 is the first. */
   sequence: Type.Integer({ minimum: 1 }),
 }
 
+export const positionSchema = Type.Object(positionFields)
+export const bootIdSchema = Type.String({ maxLength: 128, pattern: printable })
+
 const heartbeatSchema = Type.Object({
-  position: Type.Object(positionFields),
-  bootId: Type.String({ maxLength: 128, pattern: printable }),
+  position: positionSchema,
+  bootId: bootIdSchema,
   /** The id of the member on this machine, or 0 if there is no member. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
   /** The length of the planned silence that starts now because the agent is restarting; 0 if none is planned. */
   silentForMs: Type.Number({ minimum: 0, maximum: silentForMsMax }),
   /** The agent is shutting down deliberately. */
   agentStops: Type.Optional(Type.Literal(true)),
-  reports: Type.Array(unitReportSchema, { maxItems: maxStatesPerHeartbeat }),
   /** All conditions of the machine. Absent until the agent has measured them. */
   conditions: Type.Optional(Type.Array(reportedConditionSchema, { maxItems: conditionsMax })),
   /**
@@ -61,51 +45,20 @@ const heartbeatSchema = Type.Object({
 export type Heartbeat = Type.Static<typeof heartbeatSchema>
 const checkHeartbeatSchema = checker(heartbeatSchema)
 const isCondition = schemaGuard(reportedConditionSchema)
-const isReport = schemaGuard(unitReportSchema)
-
-export interface AcceptedHeartbeat {
-  readonly heartbeat: Heartbeat
-  /** The size of its reports. At most `maxReportBytesPerHeartbeat`. */
-  readonly reportBytes: number
-  /** The number of reports that were invalid or beyond a limit. */
-  readonly droppedReports: number
-}
 
 /**
- * Returns the part of an agent's heartbeat that is safe to forward and to store together with those of other machines:
- * the known fields of the valid reports and conditions, within the limits above. The rest is dropped, because a machine
- * must not count as lost for a bad report. Throws JGD_BAD_REQUEST if the other fields are invalid.
+ * Returns the part of an agent's heartbeat that is safe to forward together with those of other machines: its known
+ * fields, and its valid conditions. A machine must not count as lost for a bad condition. Throws JGD_BAD_REQUEST if the
+ * other fields are invalid.
  */
-export function acceptHeartbeat(body: unknown): AcceptedHeartbeat {
-  const valid = checkHeartbeatSchema(withoutInvalidItems(body))
-  const heartbeat = withKnownFields(heartbeatSchema, { ...valid, reports: [] })
-  let reportBytes = 0
-  for (const each of valid.reports) {
-    const report: UnitReport =
-      each.kind === 'gone'
-        ? { kind: 'gone', unit: each.unit }
-        : { kind: 'state', state: withKnownFields(unitStateSchema, each.state) }
-    const bytes = bytesOfReport(report)
-    if (bytes > reportBytesMax) continue
-    if (reportBytes + bytes > maxReportBytesPerHeartbeat) break
-    reportBytes += bytes
-    heartbeat.reports.push(report)
-  }
-  const droppedReports = (body as Heartbeat).reports.length - heartbeat.reports.length
-  return { heartbeat, reportBytes, droppedReports }
-}
+export const acceptHeartbeat = (body: unknown): Heartbeat =>
+  withKnownFields(heartbeatSchema, checkHeartbeatSchema(withValidConditions(body)))
 
-function withoutInvalidItems(heartbeat: unknown): unknown {
-  if (!isObject(heartbeat)) return heartbeat
-  const { reports, conditions } = heartbeat
+function withValidConditions(heartbeat: unknown): unknown {
+  if (!isObject(heartbeat) || !Array.isArray(heartbeat.conditions)) return heartbeat
   return {
     ...heartbeat,
-    ...(Array.isArray(reports) && {
-      reports: reports.slice(0, maxStatesPerHeartbeat).filter(isReport),
-    }),
-    ...(Array.isArray(conditions) && {
-      conditions: conditions.slice(0, conditionsMax).filter(isCondition),
-    }),
+    conditions: heartbeat.conditions.slice(0, conditionsMax).filter(isCondition),
   }
 }
 
@@ -171,11 +124,11 @@ const relaySchema = Type.Object({
 })
 const checkRelaySchema = checker(relaySchema)
 
-/** One machine's invalid report or condition does not make the frame invalid. Throws JGD_BAD_REQUEST. */
+/** One machine's invalid condition does not make the frame invalid. Throws JGD_BAD_REQUEST. */
 export function checkRelay(body: unknown): Type.Static<typeof relaySchema> {
   if (!isObject(body) || !Array.isArray(body.heartbeats)) return checkRelaySchema(body)
   const heartbeats = body.heartbeats.map((each: unknown) =>
-    isObject(each) ? { ...each, heartbeat: withoutInvalidItems(each.heartbeat) } : each,
+    isObject(each) ? { ...each, heartbeat: withValidConditions(each.heartbeat) } : each,
   )
   return checkRelaySchema({ ...body, heartbeats })
 }
@@ -192,6 +145,8 @@ export interface AgentHeartbeatResponse {
   readonly verdict: Verdict
   /** Set if another machine with the same identity was already running. */
   readonly isDuplicateIdentity?: true
+  /** The member ids of the learners. Agents turn to them last. */
+  readonly learners?: readonly number[]
 }
 
 export interface RelayResponse {
@@ -208,11 +163,11 @@ export type RepeatedHeartbeat = [sequence: number, wallMs: number | undefined]
 export const heartbeatCall = defineCall({
   name: 'heartbeat.send',
   callers: 'all',
-  // `acceptHeartbeat` drops invalid reports, where a schema would refuse the whole heartbeat.
+  // `acceptHeartbeat` drops invalid conditions, where a schema would refuse the whole heartbeat.
   request: unchecked<Heartbeat | RepeatedHeartbeat>(),
   response: unchecked<AgentHeartbeatResponse>(),
   // The caller passes the deadline for the size of its cluster.
-  timeoutMs: deadlines(1).lostMs,
+  timeoutMs: deadlines(1).hungMs,
 })
 
 /** From that voter to the leader. */
@@ -223,7 +178,7 @@ export const relayHeartbeatsCall = defineCall({
   request: unchecked<Type.Static<typeof relaySchema>>(),
   response: unchecked<RelayResponse>(),
   // The caller passes the deadline for the size of its cluster.
-  timeoutMs: deadlines(1).lostMs,
+  timeoutMs: deadlines(1).hungMs,
 })
 
 export const heartbeatTableCall = defineCall({

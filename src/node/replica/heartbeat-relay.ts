@@ -1,7 +1,7 @@
 /**
  * Relays heartbeats on a voter. The relay receives heartbeats from agents and keeps a table of them. It forwards them
  * to the leader in one message (a *frame*) every 50 ms, and returns the leader's verdicts (`ok`, or `register` again)
- * to the agents. An urgent heartbeat is forwarded at once, unless another was within the last 50 ms. It has unit states, or comes
+ * to the agents. An urgent heartbeat is forwarded at once, unless another was within the last 50 ms. It comes
  * after a gap in the acknowledgements, when a fencing deadline may be near.
  *
  * The machines of a frame share its fate, so no heartbeat may be able to fail it. `acceptHeartbeat` bounds each
@@ -9,7 +9,6 @@
  */
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
 import { type Deadlines, deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
 import {
@@ -18,6 +17,7 @@ import {
   HeartbeatTable,
 } from '../../core/liveness/heartbeat-table.ts'
 import { BootIdentities } from '../../core/liveness/boot-identities.ts'
+import { placements } from '../../core/records/keyspace.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
@@ -49,16 +49,19 @@ const tableWindowMs = 60_000
  * agent to restart on a busy machine. The machine's containers keep running meanwhile.
  */
 const crashSilenceMs = 10_000
+
+/** A machine that has crashed and rebooted looks like its own copy. Its fenced units wait at most this long. */
+const rebootWaitMsMax = 60_000
+
 /** An agent's spare voter gets a heartbeat about every 10 s. A connection that has had none for this long is merely unused. */
 const spareSilenceMsMax = 20_000
 /**
  * The maximum number of one machine's heartbeats that wait for the leader's verdict. Further ones are refused. An agent
- * has at most four, and a few more while it restarts.
+ * has at most 16, and a few more while it restarts.
  */
-const unansweredPerMachineMax = 16
-/** A frame is sent at once when its reports have this many bytes. */
-const frameReportBytesMax = 1_048_576
-const warningsPerSecond = 1 / 10
+const unansweredPerMachineMax = 24
+/** A frame is sent at once when it has this many conditions, each of up to a few kilobytes. */
+const frameConditionsMax = 512
 
 /** The leader's part: see `leader/liveness/liveness.ts`. */
 export type LeaderHeartbeatHandler = (
@@ -103,11 +106,10 @@ export class HeartbeatRelay {
   readonly #decoder = new HeartbeatDecoder()
   /** The next frame. */
   #waiting: PendingHeartbeat[] = []
-  /** Invariant: the size of the reports in `#waiting`. */
-  #waitingReportBytes = 0
+  /** Invariant: the number of conditions in `#waiting`. */
+  #waitingConditions = 0
   /** The number of each machine's heartbeats without a verdict. Invariant: 1 to `unansweredPerMachineMax`. */
   readonly #unanswered = new Map<MachineId, number>()
-  readonly #warnings: TokenBucket
   /** The last heartbeat of each agent that has not announced its stop. */
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
   /** The timer for the next frame. Invariant: it is defined if and only if heartbeats are waiting. */
@@ -117,11 +119,21 @@ export class HeartbeatRelay {
 
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
-    this.#warnings = new TokenBucket(warningsPerSecond, 1, options.clock.monotonicMs())
+    this.bootIdentities = new BootIdentities((machine) => this.#fencedAfterMs(machine))
+  }
+
+  /** How long after its last heartbeat a kernel may still run a unit with `Fencing=stop`. */
+  #fencedAfterMs(machine: MachineId): number {
+    const { machines, store } = this.#options
     // Lost machines count too: one that is cut off still has the deadline of the whole cluster.
-    this.bootIdentities = new BootIdentities(() =>
-      fencingWaitMs(deadlines(options.machines.items.size), 0),
+    const limits = deadlines(machines.items.size)
+    const outcome = store()?.member.store.range(placements.under(machine))
+    const items = outcome?.kind === 'range' ? outcome.result.items : []
+    const fences = items.flatMap((item) => placements.read(item)?.value.fence ?? [])
+    const waitsMs = [{ timeoutMs: 0, graceMs: 0 }, ...fences].map((each) =>
+      fencingWaitMs(limits, each),
     )
+    return Math.min(rebootWaitMsMax, Math.max(...waitsMs))
   }
 
   get deadlines(): Deadlines {
@@ -165,24 +177,22 @@ export class HeartbeatRelay {
     body: unknown,
     peer: PeerIdentity | undefined,
   ): Promise<AgentHeartbeatResponse> {
-    const { clock, log } = this.#options
-    const { heartbeat, reportBytes, droppedReports } = this.#decoder.accept(peer ?? this, body)
+    const { clock } = this.#options
+    const heartbeat = this.#decoder.accept(peer ?? this, body)
     const receivedAtMs = clock.monotonicMs()
     const from = peer?.remoteAddress
-    if (droppedReports > 0 && this.#warnings.take(receivedAtMs))
-      log.warn('dropped unit states that are invalid or too large', { machine, droppedReports })
     this.table.record(machine, receivedAtMs, heartbeatStatus(heartbeat, receivedAtMs))
     const { okAtMs = -Infinity } = this.#lastHeartbeats.get(machine) ?? {}
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, okAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
-    const isUrgent = heartbeat.reports.length > 0 || receivedAtMs - okAtMs > this.deadlines.lostMs
+    const isUrgent = receivedAtMs - okAtMs > this.deadlines.lostMs
     const intervalStartMs = isUrgent ? this.#urgentRelayedMs : receivedAtMs
     this.#scheduleRelay(intervalStartMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ machine, receivedAtMs, from, heartbeat, isUrgent, resolve, reject })
-      this.#waitingReportBytes += reportBytes
+      this.#waitingConditions += heartbeat.conditions?.length ?? 0
       const isFull = this.#waiting.length >= maxHeartbeatsPerRelay
-      if (isFull || this.#waitingReportBytes >= frameReportBytesMax) void this.#relay()
+      if (isFull || this.#waitingConditions >= frameConditionsMax) void this.#relay()
     })
   }
 
@@ -208,16 +218,15 @@ export class HeartbeatRelay {
     const position = { run, sequence: sequence + 1 }
     // `wallMs` is left out: it is old, and the leader would conclude that the clock of the machine is behind.
     const { wallMs: _, ...heartbeat } = last.heartbeat
-    const stopNotice = { ...heartbeat, position, silentForMs: crashSilenceMs, reports: [] }
+    const stopNotice = { ...heartbeat, position, silentForMs: crashSilenceMs }
     // The verdict is not used.
     this.receive(machine, stopNotice).catch(() => undefined)
   }
 
   #rememberLast(machine: MachineId, last: LastHeartbeat): void {
     const { heartbeat } = last
-    const kept = { ...last, heartbeat: { ...heartbeat, reports: [] } }
     if (heartbeat.agentStops === true) this.#lastHeartbeats.delete(machine)
-    else setNewest(this.#lastHeartbeats, machine, kept, trackedMachinesMax)
+    else setNewest(this.#lastHeartbeats, machine, last, trackedMachinesMax)
   }
 
   ages(): HeartbeatAge[] {
@@ -243,7 +252,7 @@ export class HeartbeatRelay {
   async #relay(): Promise<void> {
     const waiting = this.#waiting
     this.#waiting = []
-    this.#waitingReportBytes = 0
+    this.#waitingConditions = 0
     this.#next?.timer.cancel()
     this.#next = undefined
     const nowMs = this.#options.clock.monotonicMs()
@@ -256,6 +265,7 @@ export class HeartbeatRelay {
     }))
     try {
       const { term, verdicts, duplicates = [] } = await this.#sendToLeader(heartbeats)
+      const learners = this.#options.store()?.member.learners.ids ?? []
       waiting.forEach(({ machine, resolve, reject }, at) => {
         const verdict = verdicts[at]
         const last = this.#lastHeartbeats.get(machine)
@@ -266,6 +276,7 @@ export class HeartbeatRelay {
           resolve({
             term,
             verdict,
+            ...(learners.length > 0 && { learners }),
             ...(duplicates.includes(at) && { isDuplicateIdentity: true as const }),
           })
       })
@@ -287,7 +298,7 @@ export class HeartbeatRelay {
     const machine = leader === noMember ? undefined : store.cachedMachineOfLeader(leader)
     if (machine === undefined) throw new JangadaError('JGD_NOT_LEADER', 'no leader is known')
     const calls = await this.#options.connections.callStreamTo(machine)
-    return calls.call(relayHeartbeatsCall, { heartbeats }, this.deadlines.lostMs)
+    return calls.call(relayHeartbeatsCall, { heartbeats }, this.deadlines.hungMs)
   }
 
   #receiveRelayed(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {

@@ -18,7 +18,7 @@ import { defineCall } from '../wire/calls.ts'
 const responseTimeoutMs = 1000
 /**
  * The longest wait if only the process was restarted, and for a second try. The wait is short, because the cluster may
- * need this member's vote to elect a leader. Without a leader, healthy containers with `Fencing=stop` are killed after
+ * need this member's vote to elect a leader. Without a leader, healthy containers with `Fencing=stop` may be killed after
  * 2 s. If a copy of this machine has started in the meantime, the leader still detects it by its heartbeats.
  */
 const shortTimeoutMs = 250

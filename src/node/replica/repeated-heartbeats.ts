@@ -3,12 +3,7 @@
  * heartbeat, and a connection keeps the order, so they agree on what is repeated.
  */
 import { JangadaError } from '../../base/errors.ts'
-import {
-  type AcceptedHeartbeat,
-  acceptHeartbeat,
-  type Heartbeat,
-  type RepeatedHeartbeat,
-} from './heartbeat-messages.ts'
+import { acceptHeartbeat, type Heartbeat, type RepeatedHeartbeat } from './heartbeat-messages.ts'
 
 export class HeartbeatEncoder {
   /** By connection. Only an answer proves that the voter has read a heartbeat. */
@@ -20,34 +15,32 @@ export class HeartbeatEncoder {
     heartbeat: Heartbeat,
     call: (body: Heartbeat | RepeatedHeartbeat) => Promise<T>,
   ): Promise<T> {
-    const { position, wallMs, reports, ...rest } = heartbeat
+    const { position, wallMs, ...rest } = heartbeat
     const last = this.#last.get(connection)
     const news = position.run + JSON.stringify(rest)
     const sent = last?.news === news ? last : { news, isAnswered: false }
     this.#last.set(connection, sent)
-    const isRepeated = sent.isAnswered && reports.length === 0
-    const response = await call(isRepeated ? [position.sequence, wallMs] : heartbeat)
+    const response = await call(sent.isAnswered ? [position.sequence, wallMs] : heartbeat)
     sent.isAnswered = true
     return response
   }
 }
 
 export class HeartbeatDecoder {
-  /** By connection, without the reports. */
+  /** By connection. */
   readonly #last = new WeakMap<object, Heartbeat>()
 
   /** Like `acceptHeartbeat`, for both forms. */
-  accept(connection: object, body: unknown): AcceptedHeartbeat {
+  accept(connection: object, body: unknown): Heartbeat {
     if (!Array.isArray(body)) {
       const accepted = acceptHeartbeat(body)
-      this.#last.set(connection, { ...accepted.heartbeat, reports: [] })
+      this.#last.set(connection, accepted)
       return accepted
     }
     const last = this.#last.get(connection)
     const [sequence, wallMs] = body as [number, number]
     if (!last || !Number.isSafeInteger(sequence) || sequence < 1 || !Number.isFinite(wallMs))
       throw new JangadaError('JGD_BAD_REQUEST', 'the repeated heartbeat is invalid')
-    const heartbeat = { ...last, position: { run: last.position.run, sequence }, wallMs }
-    return { heartbeat, reportBytes: 0, droppedReports: 0 }
+    return { ...last, position: { run: last.position.run, sequence }, wallMs }
   }
 }

@@ -40,7 +40,6 @@ interface Work {
 export class MachineUpgrade {
   readonly #options: MachineUpgradeOptions
   #work: Work | undefined
-  #isReplacing = false
 
   constructor(options: MachineUpgradeOptions) {
     this.#options = options
@@ -50,11 +49,6 @@ export class MachineUpgrade {
         // A node keeps the binaries of other architectures among its boot files.
         options.transfers.openOwn({ kind: 'boot-file', sha256 }, offset),
     })
-  }
-
-  /** Whether the node is exiting because its binary has been replaced. */
-  get isReplacing(): boolean {
-    return this.#isReplacing
   }
 
   handlers(): readonly Handler[] {
@@ -123,7 +117,6 @@ export class MachineUpgrade {
       await this.#stage(request)
       await writeTrial(disk, { v: 1, sha256, attempt, state: 'trial', bootId })
       await program.activate()
-      this.#isReplacing = true
       log.info('this node restarts with another binary', { sha256, size })
       program.restart()
     } catch (error) {

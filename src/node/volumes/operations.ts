@@ -42,7 +42,9 @@ import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
+  decideAndCommit,
   type Decision,
+  readRecord,
   type RecordReader,
   type StoreContext,
   unchanged,
@@ -287,14 +289,27 @@ export async function decideOperation(
 }
 
 /** Begins an operation for a client. Rejects like `decideOperation`. */
-export const beginOperation = (
+export async function beginOperation(
   context: StoreContext,
   request: OperationRequest,
-): Promise<VolumeOperation> =>
-  commitAndAwaitApplied(context.store, async () => {
+): Promise<VolumeOperation> {
+  const operation = await commitAndAwaitApplied(context.store, async () => {
     const { cluster, model } = await readVolumeModel(context)
     return decideOperation(context, model, request, () => snapshotOf(cluster, context.clock))
   })
+  if ('isOwnerOff' in request && request.isOwnerOff) await recordOwnerOff(context, operation)
+  return operation
+}
+
+/** The operation then need not wait for the owner's fencer. */
+function recordOwnerOff({ store }: StoreContext, { from }: VolumeOperation): Promise<void> {
+  return decideAndCommit(store, async () => {
+    const owner = await readRecord(store, keyspace.machines, from)
+    if (owner?.value.status !== 'lost') return { value: undefined, compare: [], then: [] }
+    const then = [keyspace.machines.put({ ...owner.value, seenOff: true }, from)]
+    return { value: undefined, compare: [unchanged(owner.key, owner)], then }
+  })
+}
 
 function requireWithinLimits(
   operation: VolumeOperation,

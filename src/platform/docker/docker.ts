@@ -530,8 +530,7 @@ class DockerEngine implements Containers {
     const { Config } = await this.#connection.read((docker, abortSignal) =>
       docker.getContainer(id).inspect({ abortSignal }),
     )
-    const { StopSignal: signal } = Config as { StopSignal?: string }
-    return signal === undefined || signal === '' ? 'SIGTERM' : signal
+    return stopSignalOf(Config).stopSignal ?? 'SIGTERM'
   }
 
   async #kill(id: string, signal: string): Promise<void> {
@@ -624,6 +623,7 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
     finishedAtMs: hasEnded ? readTime(inspection.State.FinishedAt) : undefined,
     ...(state === 'running' ? readHealth(inspection.State.Health) : {}),
     ...(hasEnded && inspection.State.OOMKilled ? { isOutOfMemory: true } : {}),
+    ...stopSignalOf(inspection.Config),
     ...(memoryLimitBytes > 0 ? { memoryLimitBytes } : {}),
     ...((inspection.HostConfig.Dns ?? []).length > 0 ? { hasNameServers: true } : {}),
     ...exposedPortsOf(inspection.Config.ExposedPorts),
@@ -702,4 +702,9 @@ function readHealth(
 function readTime(text: string): number | undefined {
   const ms = Date.parse(text)
   return Number.isNaN(ms) || ms <= 0 ? undefined : ms
+}
+
+function stopSignalOf(config: object): Pick<ContainerFacts, 'stopSignal'> {
+  const { StopSignal: stopSignal = '' } = config as { StopSignal?: string }
+  return stopSignal === '' ? {} : { stopSignal }
 }

@@ -9,7 +9,7 @@ export interface KernelAccess {
   readonly proc: string
   /** The path of the cgroup hierarchies. */
   readonly cgroups: string
-  readonly kill: (pid: number, signal: 'SIGTERM' | 'SIGKILL') => void
+  readonly kill: (pid: number, signal: string | number) => void
 }
 
 const realTree: KernelAccess = {
@@ -41,9 +41,28 @@ export class ContainerKiller {
     this.#tree = tree
   }
 
-  /** Sends SIGTERM to every process of these containers. */
-  terminate(ids: readonly string[]): void {
-    for (const { pids } of this.#find(ids).values()) this.#signal(pids, 'SIGTERM')
+  /**
+   * Sends each container's `stopSignal` to its main process, as the engine does: a database stops its workers itself.
+   * Without one, every process gets SIGTERM.
+   */
+  terminate(containers: readonly { readonly id: string; readonly stopSignal?: string }[]): void {
+    const found = this.#find(containers.map(({ id }) => id))
+    for (const { id, stopSignal } of containers) {
+      const pids = found.get(id)?.pids ?? []
+      if (stopSignal === undefined) this.#signal(pids, 'SIGTERM')
+      else this.#signal(this.#withParentsOutside(pids), readSignal(stopSignal))
+    }
+  }
+
+  /** The main process, and those that `exec` has started. */
+  #withParentsOutside(pids: readonly number[]): readonly number[] {
+    const inside = new Set(pids)
+    return pids.filter((pid) => {
+      const line = linesOf(`${this.#tree.proc}/${pid}/status`).find((each) =>
+        each.startsWith('PPid:'),
+      )
+      return !inside.has(Number(line?.slice('PPid:'.length)))
+    })
   }
 
   /** Kills every process of these containers. Returns the ids of the containers that had a process. */
@@ -77,7 +96,7 @@ export class ContainerKiller {
     for (const state of states) tryWrite(state, 'THAWED')
   }
 
-  #signal(pids: readonly number[], signal: 'SIGTERM' | 'SIGKILL'): void {
+  #signal(pids: readonly number[], signal: string | number): void {
     for (const pid of pids) {
       try {
         this.#tree.kill(pid, signal)
@@ -141,4 +160,12 @@ function tryWrite(file: string, text: string): boolean {
   } catch {
     return false
   }
+}
+
+/** Reads Docker's forms: `SIGINT`, `int`, `2` and `SIGRTMIN+3`. Its real-time signals are 34 to 64. */
+function readSignal(text: string): string | number {
+  const name = text.toUpperCase().replace(/^SIG/, '')
+  const [, end, offset = '0'] = /^RT(MIN|MAX)([+-]\d+)?$/.exec(name) ?? []
+  if (end !== undefined) return (end === 'MIN' ? 34 : 64) + Number(offset)
+  return /^\d+$/.test(name) ? Number(name) : `SIG${name}`
 }

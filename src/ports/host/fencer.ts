@@ -6,17 +6,19 @@
 export interface Fencer {
   /**
    * Finds the running fencer or starts one, and sends it the request. Times are on the caller's monotonic clock. Once
-   * this has resolved, the fencer stops the guarded containers at the deadline, even if the
-   * caller has died. Only a later request can move the deadline. Rejects with `JGD_FENCER_DOWN` when no
+   * this has resolved, the fencer stops the guarded containers at their deadlines, even if the
+   * caller has died. Only a later request can move them. Rejects with `JGD_FENCER_DOWN` when no
    * fencer answers; the next call tries again.
    */
   send(request: {
-    readonly deadlineMs: number | undefined
+    readonly acknowledgedMs: number | undefined
     /** Adds containers that the fencer must stop at the deadline. It *guards* them from now on. */
     readonly guard: readonly {
       readonly id: string
       readonly unit: string
+      readonly timeoutMs: number
       readonly graceMs: number
+      readonly stopSignal?: string
     }[]
     /** The ids of containers that no longer need guarding. */
     readonly drop: readonly string[]

@@ -24,26 +24,31 @@ const decide = (view: Omit<LivenessView, 'readyCount'> & Partial<LivenessView>) 
 t.test('deadlines grow with the cluster, and leave time to kill the old container first', (t) => {
   t.same(deadlines(3), {
     agentHeartbeatMs: 250,
-    fenceMs: 2000,
+    fenceMsMin: 2000,
     probeMs: 500,
     lostMs: 1000,
     hungMs: 4000,
   })
   t.same(deadlines(4000), {
     agentHeartbeatMs: 1000,
-    fenceMs: 8000,
+    fenceMsMin: 8000,
     probeMs: 2000,
     lostMs: 4000,
     hungMs: 16_000,
   })
   for (const machines of [0, 1, 3, 1000, 5000]) {
     const limits = deadlines(machines)
-    for (const grace of [0, 1000, 30_000]) {
+    for (const [timeoutMs, graceMs] of [
+      [0, 0],
+      [2000, 60_000],
+      [10_000, 1000],
+      [3_600_000, 0],
+    ] as const) {
       // The agent's clock runs 1 % slow and the leader's 1 % fast: the worst case that is supported. The
       // fencer needs up to 750 ms to kill a container.
-      const killedAtMs = limits.fenceMs * 1.01 + 750 + grace
+      const killedAtMs = (Math.max(limits.fenceMsMin, timeoutMs) + graceMs) * 1.01 + 750
       t.ok(
-        fencingWaitMs(limits, grace) / 1.01 > killedAtMs,
+        fencingWaitMs(limits, { timeoutMs, graceMs }) / 1.01 > killedAtMs,
         'the old copy is dead before the new one starts',
       )
     }

@@ -1,13 +1,14 @@
 import t from 'tap'
 import { type FencerRequest, FencerState, guardedMax } from '../../../src/core/liveness/fencer.ts'
 
-const db = { id: 'db', unit: 'db.service', graceMs: 0 }
-const slowContainer = { id: 'slow', unit: 'slow.service', graceMs: 500 }
+const timeoutMs = 2000
+const db = { id: 'db', unit: 'db.service', timeoutMs, graceMs: 0 }
+const slowContainer = { id: 'slow', unit: 'slow.service', timeoutMs, graceMs: 500 }
 const request = (
   deadlineMs: number | undefined,
   guard: FencerRequest['guard'] = [],
 ): FencerRequest => ({
-  deadlineMs,
+  acknowledgedMs: deadlineMs && deadlineMs - timeoutMs,
   guard,
   drop: [],
 })
@@ -20,7 +21,8 @@ t.test(
     fencer.handle(request(1000, [db, slowContainer]), 0)
     t.equal(fencer.nextActionMs(0), 1000)
     t.same(fencer.takeActions(999), none)
-    t.same(fencer.takeActions(1000), { terminate: ['slow'], kill: ['db'] })
+    const { terminate, kill } = fencer.takeActions(1000)
+    t.same([terminate.map(({ id }) => id), kill], [['slow'], ['db']])
     t.same(
       fencer.takeActions(1200),
       { terminate: [], kill: ['db'] },
@@ -99,4 +101,12 @@ t.test('the fencer guards a bounded number of containers and reports how many', 
   const many = Array.from({ length: guardedMax + 1 }, (_, at) => ({ ...db, id: `c${at}` }))
   t.equal(fencer.handle(request(1000, many), 0).guarded, guardedMax)
   t.end()
+})
+
+t.test('each container has its own deadline', async (t) => {
+  const fencer = new FencerState()
+  fencer.handle(request(1000, [db, { ...db, id: 'patient', timeoutMs: timeoutMs + 8000 }]), 0)
+  t.same(fencer.takeActions(8990).kill, ['db'])
+  t.equal(fencer.nextActionMs(8990), 9000)
+  t.same(fencer.takeActions(9000).kill, ['db', 'patient'])
 })

@@ -36,6 +36,7 @@ const rulesArbitrary = fc.record({
   strategy: fc.constantFrom('spread', 'pack'),
   priority: fc.constantFrom(50, 50, 55, 90, 10),
   fencing: fc.constantFrom('keep', 'keep', 'stop'),
+  fencingTimeoutMs: fc.constant(2000),
   fencingGraceMs: fc.constant(0),
   minAvailable: fc.constantFrom(0, 0, 1, 2),
   maxPerMachine: fc.constant(undefined),

@@ -272,7 +272,7 @@ t.test('labels that `docker commit` copied from another unit are ignored', async
     unit: 'db.service' as UnitName,
     bootId: 'boot',
     engineInstance: 'engine',
-    fenceGraceMs: 500,
+    fence: { timeoutMs: 2000, graceMs: 500 },
     stop: { before: ['SIGHUP'], signal: 'SIGINT', graceMs: 1000 },
   })
   // As in Docker, the container's labels override the image's labels.

@@ -57,8 +57,16 @@ t.test('replacements that fail do not push out the only copy', async (t) => {
 t.test(
   'a copy from the future, or an owner without its data, does not make the loss look small',
   async (t) => {
-    const times = { fencingGraceMs: 0, nowMs }
+    const times = { fencedAfterMs: 2000, nowMs }
     t.equal(lossOf(`1-1-${nowMs + 90_000}`, machine(a, lost(1)), times).lossMs, 90_000)
     t.equal(lossOf(`1-1-${nowMs - 90_000}`, machine(a), times).lossMs, 90_000)
   },
 )
+
+t.test('the loss includes the writes until the owner is fenced, or was seen off', async (t) => {
+  const owner = machine(a, { status: 'lost', statusSinceMs: nowMs - 5000 })
+  const snapshot = `1-1-${nowMs - 15_000}`
+  const times = { fencedAfterMs: 30_000, nowMs }
+  t.equal(lossOf(snapshot, owner, times).lossMs, 40_000)
+  t.equal(lossOf(snapshot, { ...owner, seenOff: true }, times).lossMs, 15_000)
+})

@@ -90,20 +90,24 @@ t.test(
     const agentClock = holdableClock()
     const agent = new FencerClient(socketFile, agentClock)
     // The first request starts the fencer. Send it early, so that the startup time does not count against the deadline.
-    await agent.send({ deadlineMs: undefined, guard: [], drop: [] })
-    const guard = [{ id, unit: 'db.service', graceMs: 0 }]
+    await agent.send({ acknowledgedMs: undefined, guard: [], drop: [] })
+    const guard = [{ id, unit: 'db.service', timeoutMs: 3000, graceMs: 0 }]
     agentClock.hold()
-    const deadlineMs = agentClock.monotonicMs() + 3000
-    t.match(await agent.send({ deadlineMs, guard, drop: [] }), { guarded: 1, fenced: [] })
+    const acknowledgedMs = agentClock.monotonicMs()
+    t.match(await agent.send({ acknowledgedMs, guard, drop: [] }), { guarded: 1, fenced: [] })
     const secondAgent = new FencerClient(socketFile, agentClock)
-    const response = await secondAgent.send({ deadlineMs: undefined, guard: [], drop: [] })
+    const response = await secondAgent.send({ acknowledgedMs: undefined, guard: [], drop: [] })
     t.match(response, { guarded: 1, fenced: [] }, 'another agent connects to the same fencer')
     t.equal(child.exitCode ?? child.signalCode, null)
     await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
-    t.ok(clock.monotonicMs() >= deadlineMs)
-    const { fenced } = await secondAgent.send({ deadlineMs: deadlineMs + 60_000, guard, drop: [] })
+    t.ok(clock.monotonicMs() >= acknowledgedMs + 3000)
+    const { fenced } = await secondAgent.send({
+      acknowledgedMs: acknowledgedMs + 60_000,
+      guard,
+      drop: [],
+    })
     t.match(fenced, [{ id, unit: 'db.service' }], 'a later deadline does not undo the kill')
-    const drop = { deadlineMs: undefined, guard: [], drop: [id] }
+    const drop = { acknowledgedMs: undefined, guard: [], drop: [id] }
     t.match(
       (await secondAgent.send(drop)).fenced,
       [{ id }],
@@ -123,8 +127,8 @@ t.test(
     const { id, remove } = await createCgroup(child.pid ?? 0)
     t.teardown(() => remove().catch(() => undefined))
     const agent = new FencerClient(socketFile, holdableClock())
-    const guard = [{ id, unit: 'db.service', graceMs: 0 }]
-    t.match(await agent.send({ deadlineMs: undefined, guard, drop: [] }), { guarded: 0 })
+    const guard = [{ id, unit: 'db.service', timeoutMs: 3000, graceMs: 0 }]
+    t.match(await agent.send({ acknowledgedMs: undefined, guard, drop: [] }), { guarded: 0 })
     await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
   },
 )
@@ -135,7 +139,7 @@ async function stoppableFencer(t: Test) {
   t.teardown(() => killFencer(socketFile).catch(() => undefined))
   const agentClock = holdableClock()
   const agent = new FencerClient(socketFile, agentClock)
-  const request = { deadlineMs: clock.monotonicMs() + 60_000, guard: [], drop: [] }
+  const request = { acknowledgedMs: clock.monotonicMs(), guard: [], drop: [] }
   await agent.send(request)
   const readPid = async (): Promise<number> => Number(await readFile(pidFile(socketFile), 'utf8'))
   return { agent, agentClock, request, readPid, pid: await readPid() }
@@ -164,4 +168,25 @@ t.test('a fencer that was suspended together with its agent is kept', async (t) 
   process.kill(pid, 'SIGCONT')
   t.match(await response, { fenced: [] })
   t.equal(await readPid(), pid, 'it is the same process, and knows which containers it has fenced')
+})
+
+t.test('only the main process gets the stop signal', { skip: needsRoot }, async (t) => {
+  const socketFile = socket()
+  t.teardown(() => killFencer(socketFile).catch(() => undefined))
+  // The worker ends with 138 if the signal has reached it, and otherwise with 143.
+  const script = `trap 'kill $!; wait $!; exit $?' USR1; read go; sleep 600 & echo; while :; do wait; done`
+  const main = spawn('sh', ['-c', script])
+  t.teardown(() => void main.kill('SIGKILL'))
+  const { id, remove } = await createCgroup(main.pid ?? 0)
+  t.teardown(() => remove().catch(() => undefined))
+  main.stdin.write('\n')
+  await new Promise((resolve) => main.stdout.once('data', resolve))
+  const guard = [{ id, unit: 'db.service', timeoutMs: 2000, graceMs: 60_000, stopSignal: 'usr1' }]
+  await new FencerClient(socketFile, holdableClock()).send({
+    acknowledgedMs: undefined,
+    guard,
+    drop: [],
+  })
+  await waitFor('the main process has exited', () => main.exitCode !== null)
+  t.equal(main.exitCode, 143)
 })

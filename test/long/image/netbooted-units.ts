@@ -182,9 +182,9 @@ await t.test('the fencer kills fenced units while the node and the engine hang',
   await startOnMachine(
     'only-container',
     `/usr/bin/docker run ${image} sleep 200001`,
-    'Fencing=stop',
+    'Fencing=stop\nFencingTimeout=2s',
   )
-  await startOnMachine('only-script', `/bin/sh -c "${script}"`, 'Fencing=stop')
+  await startOnMachine('only-script', `/bin/sh -c "${script}"`, 'Fencing=stop\nFencingTimeout=2s')
   const countFenced = onMachine("pgrep --count --full '^sleep 20000[123]$'")
   const findUnfenced = onMachine("pgrep --full '^sleep 100000$'")
   const signal = (name: string): Promise<string> =>

@@ -1,7 +1,7 @@
 /** The agent runs the units that are placed on its machine. */
 import t from 'tap'
 import { runs } from '../../support/unit-state.ts'
-import { unitsInHeartbeats } from './helpers.ts'
+import { reportedUnits } from './helpers.ts'
 import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
@@ -40,7 +40,7 @@ t.test('the agent adds no delay to the time that the engine needs to start a uni
   })
   const { items } = await fixture.store.range(keyspace.placements.range, 'local')
   t.equal(generation, items[0]?.createRevision)
-  t.same(unitsInHeartbeats(fixture), ['web.service'])
+  t.same(reportedUnits(fixture), ['web.service'])
 })
 
 t.test(
@@ -174,10 +174,7 @@ t.test('a removed unit is stopped with its own grace period, and reported as gon
   const tookMs = await fixture.until('it is gone', () => fixture.engine.all.length === 0)
   t.ok(tookMs >= 2_000 && tookMs < 2_200, `PID 1 ignored SIGTERM for ${tookMs} ms`)
   await fixture.until('its state is gone', () => fixture.state('web.service') === undefined)
-  const isReportedGone = (): boolean =>
-    fixture.heartbeats.some(({ heartbeat }) =>
-      heartbeat.reports.some((report) => report.kind === 'gone'),
-    )
+  const isReportedGone = (): boolean => fixture.reports.some(({ kind }) => kind === 'gone')
   await fixture.until('the leader gets the report', isReportedGone)
 })
 

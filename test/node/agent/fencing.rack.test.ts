@@ -39,7 +39,7 @@ const rack = await startRack(t, { hosts: 3, cluster: {} })
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 const directory = t.testdir()
 for (const [name, rules] of [
-  ['fenced', 'Fencing=stop'],
+  ['fenced', 'Fencing=stop\nFencingTimeout=2s'],
   ['unfenced', 'Fencing=keep'],
 ] as const) {
   const unit = path.join(directory, `${name}.service`)

@@ -114,7 +114,11 @@ t.test('a long timeout of a stop does not delay the fencer', async (t) => {
   const cluster = await startCluster(5)
   await cluster.runFor(3000)
   // Without `--init`, the container ignores its stop signal.
-  await startUnit(cluster, fencedUnit, unitFile('Fencing=stop').replace('--init', ''))
+  await startUnit(
+    cluster,
+    fencedUnit,
+    unitFile('Fencing=stop\nFencingTimeout=2s').replace('--init', ''),
+  )
   t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
   const original = machinesWith(cluster, fencedUnit)[0]!
   const setState = (body: object) => request(cluster, 'POST', `/v1/units/${fencedUnit}/state`, body)
@@ -174,7 +178,7 @@ t.test(
     cluster.network.partition([original.host], otherHosts(cluster, original))
     const isOverdue = (): boolean => {
       const { clock, agent } = original.process!
-      return clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >= deadlines(1).fenceMs
+      return clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >= deadlines(1).fenceMsMin
     }
     t.ok(await cluster.runUntil(isOverdue, timeoutMs))
     cluster.network.healAll()
@@ -386,7 +390,7 @@ t.test('the fencer stops a running container that the engine has not listed yet'
     await new Promise<void>((resolve) => cluster.time.after(1000, resolve))
     return list(...args)
   }
-  await startUnit(cluster, fencedUnit, unitFile(`${here}\nFencing=stop`))
+  await startUnit(cluster, fencedUnit, unitFile(`${here}\nFencing=stop\nFencingTimeout=2s`))
   t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
   // Another placement makes the agent reconcile with its old container list, which lacks the new container.
   await startUnit(cluster, unfencedUnit, unitFile(here))

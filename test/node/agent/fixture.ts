@@ -2,6 +2,7 @@
  * One machine in simulated time: its agent, its engine, a store, and voters whose responses the test controls.
  */
 import { KnownMachines } from '../../../src/node/cluster-state/known-machines.ts'
+import type { UnitReport } from '../../../src/node/replica/report-messages.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { clusterId, machineId, type MachineId } from '../../../src/base/ids.ts'
@@ -91,6 +92,7 @@ export class AgentFixture {
   voters: readonly MachineId[] = [ownId, machineId('2'.repeat(32)), machineId('3'.repeat(32))]
   respondToHeartbeat: (to: MachineId, heartbeat: Heartbeat) => Promise<AgentHeartbeatResponse> =
     () => Promise.resolve({ term: 1, verdict: 'ok' })
+  readonly reports: UnitReport[] = []
   bootId = 'boot-1'
   agent: Agent
   /** The engine as the agent sees it. A test may replace it to count calls. */
@@ -157,6 +159,10 @@ export class AgentFixture {
           this.heartbeats.push({ to: machine, atMs: this.time.nowMs, heartbeat })
           return this.respondToHeartbeat(machine, heartbeat)
         },
+      },
+      sendReports: async (_voter, { reports }) => {
+        this.reports.push(...reports)
+        return { term: 1 }
       },
       fetchSecret: (request) => this.fetchSecret(request),
       secretFiles: this.secretFiles,

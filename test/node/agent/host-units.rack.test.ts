@@ -229,7 +229,7 @@ await t.test(
       await rack.sh(host, ['sh', '-c', 'mkdir /run/trace; echo "$0" >/run/only.sh', script])
     await start({
       'only.service':
-        '[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=always\nExecStart=/bin/sh /run/only.sh\n[X-Fleet]\nFencing=stop\n',
+        '[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=always\nExecStart=/bin/sh /run/only.sh\n[X-Fleet]\nFencing=stop\nFencingTimeout=2s\n',
     })
     const timesOn = async (host: string): Promise<number[]> => {
       const files = ['script', 'container'].map((name) =>

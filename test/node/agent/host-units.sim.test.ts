@@ -112,7 +112,7 @@ t.test(
   'with Fencing=stop, a partition never lets the unit run twice, even if the agent is dead',
   async (t) => {
     const cluster = await startWithHostUnits(5)
-    await startUnit(cluster, 'only.service', daemon('Fencing=stop'))
+    await startUnit(cluster, 'only.service', daemon('Fencing=stop\nFencingTimeout=2s'))
     for (const killsAgent of [false, true, false]) {
       const machine = await waitForActiveMachine(cluster, 'only.service')
       const others = cluster.machines.filter((each) => each !== machine)
@@ -142,7 +142,11 @@ t.test(
 t.test('a fenced unit starts again on its machine when no other machine may take it', async (t) => {
   const cluster = await startWithHostUnits()
   const [machine, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
-  await startUnit(cluster, 'only.service', daemon(`Fencing=stop\nMachineID=${machine.id}`))
+  await startUnit(
+    cluster,
+    'only.service',
+    daemon(`Fencing=stop\nFencingTimeout=2s\nMachineID=${machine.id}`),
+  )
   await waitForActiveMachine(cluster, 'only.service')
   cluster.network.partition(
     [machine.host],
@@ -236,7 +240,7 @@ t.test(
     await startUnit(cluster, 'backup.timer', '[Timer]\nOnCalendar=daily\n')
     t.match(await stateOf(cluster, 'backup.timer'), /needs backup.service on this machine/)
     await request(cluster, 'PUT', '/v1/units/backup.service', {
-      file: unitFile('MachineOf=backup.timer\nFencing=stop'),
+      file: unitFile('MachineOf=backup.timer\nFencing=stop\nFencingTimeout=2s'),
       desired: 'loaded',
     })
     const { systemd } = await waitForActiveMachine(cluster, 'backup.timer')
@@ -589,24 +593,28 @@ for (const [kind, file] of Object.entries(kinds)) {
         await cluster.runFor(longMs)
       }
       t.equal(runCountOf(cluster, 'app.service'), 1)
-})
+    },
+  )
 
-t.test(`a service that exits while its node is down does not run again with its ${kind}`, async (t) => {
-  const cluster = await startWithHostUnits()
-  const machine = cluster.machines.find((each) => each !== cluster.leader?.machine)!
-  const here = `MachineID=${machine.id}`
-  await startUnit(cluster, 'cache.service', file(here))
-  await startUnit(cluster, 'app.service', serviceWithoutRestart('/opt/bin/app', here))
-  await waitForActiveMachine(cluster, 'app.service')
-  await cluster.runFor(2000)
-  machine.crash()
-  machine.systemd.exit('app.service', 0)
-  await setDesiredState(cluster, 'cache.service', 'loaded')
-  await cluster.runFor(1000)
-  machine.start()
-  await cluster.runFor(longMs)
-  await setDesiredState(cluster, 'cache.service', 'launched')
-  await cluster.runFor(longMs)
-  t.equal(runCountOf(cluster, 'app.service'), 1)
-})
+  t.test(
+    `a service that exits while its node is down does not run again with its ${kind}`,
+    async (t) => {
+      const cluster = await startWithHostUnits()
+      const machine = cluster.machines.find((each) => each !== cluster.leader?.machine)!
+      const here = `MachineID=${machine.id}`
+      await startUnit(cluster, 'cache.service', file(here))
+      await startUnit(cluster, 'app.service', serviceWithoutRestart('/opt/bin/app', here))
+      await waitForActiveMachine(cluster, 'app.service')
+      await cluster.runFor(2000)
+      machine.crash()
+      machine.systemd.exit('app.service', 0)
+      await setDesiredState(cluster, 'cache.service', 'loaded')
+      await cluster.runFor(1000)
+      machine.start()
+      await cluster.runFor(longMs)
+      await setDesiredState(cluster, 'cache.service', 'launched')
+      await cluster.runFor(longMs)
+      t.equal(runCountOf(cluster, 'app.service'), 1)
+    },
+  )
 }

@@ -77,6 +77,7 @@ export const realAgent = (
     plainPort: 7380,
     secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),
     heartbeats: { targets: () => [], send: () => Promise.reject(new Error('no voter')) },
+    sendReports: () => Promise.reject(new Error('no voter')),
     memberId: () => 0,
     machines: new KnownMachines(),
     ...options,

@@ -263,6 +263,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'metrics.report',
     'own-image.describe',
     'registry.open',
+    'report.send',
     'secret.open',
     'store.propose',
     'store.range',

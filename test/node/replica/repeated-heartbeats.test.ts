@@ -12,7 +12,6 @@ const heartbeatAt = (sequence: number, news: Partial<Heartbeat> = {}): Heartbeat
   bootId: 'boot',
   memberId: 0,
   silentForMs: 0,
-  reports: [],
   wallMs: sequence * 250,
   ...news,
 })
@@ -30,8 +29,7 @@ t.test(
     for (let sequence = 1; sequence <= 2000; sequence += 1) {
       if (random.chance(0.05)) connection = {}
       if (random.chance(0.1)) memberId = random.integer(0, 2)
-      const reports = random.chance(0.1) ? [{ kind: 'gone' as const, unit: 'a.service' }] : []
-      const heartbeat = heartbeatAt(sequence, { memberId, reports })
+      const heartbeat = heartbeatAt(sequence, { memberId })
       const answer = Promise.withResolvers<void>()
       const bodies: unknown[] = []
       const call = (body: unknown) => {
@@ -41,7 +39,7 @@ t.test(
       encoder.send(connection, heartbeat, call).catch(() => undefined)
       if (Array.isArray(bodies[0])) shortCount += 1
       const isRefused = random.chance(0.1)
-      if (!isRefused) assert.deepEqual(decoder.accept(connection, bodies[0]).heartbeat, heartbeat)
+      if (!isRefused) assert.deepEqual(decoder.accept(connection, bodies[0]), heartbeat)
       answers.push(isRefused ? () => answer.reject(new Error('refused')) : answer.resolve)
       if (random.chance(0.9)) for (const each of answers.splice(0)) each()
       await Promise.resolve()

@@ -31,7 +31,7 @@ async function createTree(processes: Readonly<Record<number, string>>) {
   }
   await write()
   const { rmSync } = await import('node:fs')
-  const kill = (pid: number, signal: string): void => {
+  const kill = (pid: number, signal: string | number): void => {
     killed.push(`${signal} ${pid}`)
     if (signal === 'SIGKILL') rmSync(path.join(proc, String(pid)), { recursive: true })
   }
@@ -50,7 +50,7 @@ t.test('version 1: kills every process of the container, including nested cgroup
   const state = path.join(cgroups, 'freezer/docker', db, 'freezer.state')
   await mkdir(path.dirname(state), { recursive: true })
   await writeFile(state, '-------')
-  killer.terminate([db])
+  killer.terminate([{ id: db }])
   t.same(killed.splice(0), ['SIGTERM 7', 'SIGTERM 8'])
   t.same(killer.kill([db, 'f'.repeat(64)]), new Set([db]))
   t.same(killed, ['SIGKILL 7', 'SIGKILL 8'])

@@ -25,7 +25,11 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     copyImage: async () => false,
     attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
-    fence: { permit: async () => 0, guard: async () => undefined, startEnded: () => undefined },
+    fence: {
+      permit: async () => ({ timeoutMs: 2000 }),
+      guard: async () => undefined,
+      startEnded: () => undefined,
+    },
     prepare: () => Promise.resolve(),
     secrets: {
       addToContainer: (container) => Promise.resolve(container),

@@ -44,11 +44,9 @@ t.test('frequent state changes are batched into few log entries', async (t) => {
   await write(cluster, putLeavingRecord(reporter, 'web.service'))
   for (let sequence = 1; sequence <= 200; sequence += 1) {
     const state = { ...runningState('web.service', reporter), restarts: sequence }
-    void machine.process!.core!.relay.receive(reporter, {
+    void machine.process!.core!.reportRelay.receive(reporter, {
       position: { run: 'r', sequence },
       bootId: 'b',
-      memberId: 0,
-      silentForMs: 0,
       reports: [{ kind: 'state', state }],
     })
     await cluster.runFor(5)

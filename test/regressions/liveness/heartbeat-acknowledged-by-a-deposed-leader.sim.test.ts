@@ -9,7 +9,6 @@ const heartbeat = {
   bootId: 'b',
   memberId: 0,
   silentForMs: 0,
-  reports: [],
 }
 
 async function startClusterWithSeed(seed: number): Promise<SimulatedCluster> {
@@ -43,27 +42,3 @@ t.test('a deposed leader does not acknowledge heartbeats after a partition', asy
   cluster.network.healAll()
   t.equal(await cluster.time.runUntilSettled(response, limitMs), 'not the leader')
 })
-
-/**
- * A member sends the heartbeats of many machines to the leader in one message. A single report whose unit name was
- * not a valid key made every heartbeat in the message fail.
- */
-t.test(
-  'an invalid unit name in one heartbeat does not affect the heartbeats of other machines',
-  async (t) => {
-    const cluster = await startClusterWithSeed(4)
-    const { relay } = cluster.leader!.machine.process!.core!
-    const [first, second] = cluster.machines
-    const heartbeatOf = ({ bootId }: { readonly bootId: string }) => ({ ...heartbeat, bootId })
-    const invalid = { ...heartbeatOf(first!), reports: [{ kind: 'gone', unit: 'a/b' } as const] }
-    const answered = Promise.all([
-      relay.receive(first!.id, invalid),
-      relay.receive(second!.id, heartbeatOf(second!)),
-    ])
-    const responses = await cluster.time.runUntilSettled(answered, limitMs)
-    t.same(
-      responses.map(({ verdict }) => verdict),
-      ['ok', 'ok'],
-    )
-  },
-)

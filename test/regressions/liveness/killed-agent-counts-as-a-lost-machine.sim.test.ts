@@ -99,7 +99,7 @@ t.test(
     const cluster = await startCluster(3)
     await cluster.runFor(2000)
     const { relay } = cluster.leader!.machine.process!.core!
-    const message = { bootId: 'b', memberId: 0, reports: [] }
+    const message = { bootId: 'b', memberId: 0 }
     const silentMs = (unknownId: MachineId): number =>
       Math.round(
         relay.table.silentUntilMs(unknownId) - cluster.leader!.machine.process!.clock.monotonicMs(),

@@ -2,7 +2,7 @@ import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import type { Run } from '../../../src/base/units/run.ts'
 import { states } from '../../../src/core/records/keyspace.ts'
-import type { Heartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
+import type { ReportBatch } from '../../../src/node/replica/report-messages.ts'
 import {
   putLeavingRecord,
   startCluster,
@@ -13,7 +13,7 @@ import { submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { runningState, runs } from '../../support/unit-state.ts'
 
 /**
- * Two voters forward each heartbeat of a machine to the leader. When one of the two was slow, its late
+ * An agent turns to another voter when a call fails. When the first voter was only slow, its late
  * reports replaced the newer reports that the other had forwarded.
  */
 t.test('a unit state that arrives after a newer one is not written', async (t) => {
@@ -21,25 +21,23 @@ t.test('a unit state that arrives after a newer one is not written', async (t) =
   await cluster.runFor(2000)
   await submitUnit(cluster, 'web.service', unitFile(''))
   const { machine } = cluster.leader!
-  const { relay } = machine.process!.core!
+  const { reportRelay: relay } = machine.process!.core!
   // A fake machine without an agent, so only this test reports its units.
   const reportingMachine = machineId('e'.repeat(32))
   await write(cluster, putLeavingRecord(reportingMachine, 'web.service'))
   const running = runningState('web.service', reportingMachine)
-  const heartbeat = (sequence: number, run: Run): Heartbeat => ({
+  const batch = (sequence: number, run: Run): ReportBatch => ({
     position: { run: 'r', sequence },
     bootId: 'b',
-    memberId: 0,
-    silentForMs: 0,
     reports: [{ kind: 'state', state: { ...running, run } }],
   })
   await cluster.time.runUntilSettled(
-    relay.receive(reportingMachine, heartbeat(2, runs.running)),
+    relay.receive(reportingMachine, batch(2, runs.running)),
     timeoutMs,
   )
   await cluster.runFor(200)
   await cluster.time.runUntilSettled(
-    relay.receive(reportingMachine, heartbeat(1, runs.starting)),
+    relay.receive(reportingMachine, batch(1, runs.starting)),
     timeoutMs,
   )
   await cluster.runFor(200)

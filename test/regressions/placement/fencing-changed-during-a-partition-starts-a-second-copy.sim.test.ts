@@ -54,12 +54,16 @@ t.test(
   'the leader uses the last FencingGrace that a partitioned machine has received',
   async (t) => {
     const cluster = await startCluster(3)
-    await startUnit(cluster, unit, slowToStop('Fencing=stop\nFencingGrace=20s'))
+    await startUnit(cluster, unit, slowToStop('Fencing=stop\nFencingTimeout=2s\nFencingGrace=20s'))
     await waitUntilUnitsRunExactlyOnce(cluster, unit)
     const partitioned = machineOf(cluster, unit)
     partition(cluster, partitioned)
     await cluster.runFor(4000)
-    await replace(cluster, partitioned, slowToStop('Fencing=stop\nFencingGrace=0'))
+    await replace(
+      cluster,
+      partitioned,
+      slowToStop('Fencing=stop\nFencingTimeout=2s\nFencingGrace=0'),
+    )
     const ranTwice = await cluster.runUntil(() => machinesRunning(cluster, unit).length > 1, 60_000)
     t.notOk(ranTwice, 'no second copy starts while the old one may run')
     cluster.network.healAll()
@@ -77,7 +81,7 @@ t.test(
     await waitUntilUnitsRunExactlyOnce(cluster, unit)
     partition(cluster, partitioned)
     await cluster.runFor(8000)
-    await replace(cluster, partitioned, unitFile('Fencing=stop'))
+    await replace(cluster, partitioned, unitFile('Fencing=stop\nFencingTimeout=2s'))
     const ranTwice = await cluster.runUntil(
       () => machinesRunning(cluster, unit).length > 1,
       timeoutMs,
@@ -94,7 +98,11 @@ t.test('Fencing=stop applies once the machine has received the new file', async 
   await setMetadata(cluster, partitioned, { chosen: 'yes' })
   await startUnit(cluster, unit, unitFile('Prefer=chosen=yes:50'))
   await waitUntilUnitsRunExactlyOnce(cluster, unit)
-  await replace(cluster, partitioned, unitFile('Fencing=stop\nPrefer=chosen=yes:50'))
+  await replace(
+    cluster,
+    partitioned,
+    unitFile('Fencing=stop\nFencingTimeout=2s\nPrefer=chosen=yes:50'),
+  )
   await cluster.runFor(5000)
   await waitUntilUnitsRunExactlyOnce(cluster, unit)
   t.same(machinesRunning(cluster, unit), [partitioned.name])
@@ -109,7 +117,7 @@ t.test('Fencing=stop applies once the machine has received the new file', async 
 
 t.test('other units are still placed after a fenced unit becomes global', async (t) => {
   const cluster = await startCluster(3)
-  await startUnit(cluster, unit, unitFile('Fencing=stop'))
+  await startUnit(cluster, unit, unitFile('Fencing=stop\nFencingTimeout=2s'))
   await startUnit(cluster, 'job.service', unitFile(''))
   await waitUntilUnitsRunExactlyOnce(cluster, unit, 'job.service')
   await request(cluster, 'PUT', `/v1/units/${unit}`, {

@@ -13,7 +13,11 @@ for (const whose of ['the leader', 'all machines']) {
     const cluster = await startCluster(4, 3)
     await cluster.runFor(3000)
     for (const { name, id } of cluster.machines)
-      await startUnit(cluster, `${name}.service`, unitFile(`Fencing=stop\nMachineID=${id}`))
+      await startUnit(
+        cluster,
+        `${name}.service`,
+        unitFile(`Fencing=stop\nFencingTimeout=2s\nMachineID=${id}`),
+      )
     t.ok(await cluster.runUntil(() => runningContainers(cluster.machines).length === 4, 60_000))
     const before = runningContainers(cluster.machines)
     const leader = cluster.leader!.machine

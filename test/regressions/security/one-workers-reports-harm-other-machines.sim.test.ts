@@ -6,6 +6,7 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { machines, states } from '../../../src/core/records/keyspace.ts'
+import type { UnitReport } from '../../../src/node/replica/report-messages.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { putLeavingRecord, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
 import { requestFrom, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
@@ -40,29 +41,31 @@ const report = (unit: string, fields: object): object => ({
   state: { ...example, unit, ...fields },
 })
 
+const { relay, reportRelay } = follower.process!.core!
+const position = { run: 'r', sequence: 1 }
+
 /** Hands a heartbeat to the follower. Those of one moment share a frame. Resolves with the verdict, or `refused`. */
-const send = ({ id, bootId }: SimulatedMachine, reports: object[], fields = {}): Promise<string> =>
-  follower
-    .process!.core!.relay.receive(id, {
-      position: { run: 'r', sequence: 1 },
-      bootId,
-      memberId: 0,
-      silentForMs: 0,
-      reports,
-      ...fields,
-    })
+const sendHeartbeat = ({ id, bootId }: SimulatedMachine, fields = {}): Promise<string> =>
+  relay
+    .receive(id, { position, bootId, memberId: 0, silentForMs: 0, ...fields })
     .then(({ verdict }) => verdict)
     .catch(() => 'refused')
 
-/** Sends the worker's heartbeats, and one of the other machine behind them. Returns the last two verdicts. */
-async function sendTogether(message: string, heartbeats: object[][]): Promise<string[]> {
+const send = ({ id, bootId }: SimulatedMachine, reports: object[]): Promise<string> =>
+  reportRelay
+    .receive(id, { position, bootId, reports: reports as UnitReport[] })
+    .then(() => 'ok')
+    .catch(() => 'refused')
+
+/** Sends the worker's batches, and one of the other machine behind them. Returns the last two outcomes. */
+async function sendTogether(message: string, batches: object[][]): Promise<string[]> {
   const all = Promise.all([
-    ...heartbeats.map((reports) => send(worker, reports)),
+    ...batches.map((reports) => send(worker, reports)),
     send(other, [report('other.service', { message })]),
   ])
-  const verdicts = await cluster.time.runUntilSettled(all, timeoutMs)
+  const outcomes = await cluster.time.runUntilSettled(all, timeoutMs)
   await cluster.runFor(300)
-  return verdicts.slice(-2)
+  return outcomes.slice(-2)
 }
 
 const padding = (bytes: number): string => 'x'.repeat(bytes)
@@ -80,21 +83,24 @@ const cases: Readonly<Record<string, object[][]>> = {
       .map((unit) => report(unit, { message: escapes, image: escapes, systemdSub: padding(1024) })),
   ),
   'a state that is invalid': [[report('own@0.service', { restarts: -1 })]],
-  'heartbeats that together exceed a frame': Array.from({ length: 3 }, () => [
+  'a name that is no valid key': [[{ kind: 'gone', unit: 'a/b' }]],
+  'batches that together exceed a frame': Array.from({ length: 3 }, () => [
     report('own@0.service', { note: padding(6_000_000) }),
   ]),
 }
 
-for (const [name, heartbeats] of Object.entries(cases)) {
+for (const [name, batches] of Object.entries(cases)) {
   await t.test(`another machine is not affected by ${name}`, async (t) => {
-    t.same(await sendTogether(name, heartbeats), ['ok', 'ok'])
+    t.same(await sendTogether(name, batches), ['ok', 'ok'])
     t.match(storedText(other, 'other.service'), name)
   })
 }
 
-await t.test('a flood of heartbeats is refused, and those of other machines are not', async (t) => {
+await t.test('a flood is refused, and the messages of other machines are not', async (t) => {
   const flood = Array.from({ length: 5000 }, () => [])
   t.same(await sendTogether('', flood), ['refused', 'ok'])
+  const verdicts = Promise.all([...flood.map(() => sendHeartbeat(worker)), sendHeartbeat(other)])
+  t.same((await cluster.time.runUntilSettled(verdicts, timeoutMs)).slice(-2), ['refused', 'ok'])
 })
 
 await t.test('only the known fields of a report are stored', async (t) => {
@@ -104,7 +110,10 @@ await t.test('only the known fields of a report are stored', async (t) => {
   const state = report('own@0.service', { message: 'known', note: 'marker', addresses })
   const condition = { type: 'DiskPressure', status: true, reason: '', message: 'known' }
   const conditions = [{ ...condition, note: 'marker' }]
-  await cluster.time.runUntilSettled(send(worker, [state], { conditions }), timeoutMs)
+  await cluster.time.runUntilSettled(
+    Promise.all([send(worker, [state]), sendHeartbeat(worker, { conditions })]),
+    timeoutMs,
+  )
   await cluster.runFor(300)
   for (const key of [states.key(worker.id, 'own@0.service'), machines.key(worker.id)]) {
     const versions = cluster.records.versionsSince(key, 0).flatMap((item) => item ?? [])

@@ -250,7 +250,6 @@ export class StolenWorker {
       bootId,
       memberId: 0,
       silentForMs,
-      reports: [],
     }
     await this.#call('heartbeat.relay', { heartbeats: [{ machine: id, ageMs: 0, heartbeat }] })
     throw forgeryAcceptedError(`relay a heartbeat of ${name}`)
@@ -290,11 +289,9 @@ export class StolenWorker {
       message: inventedMessage,
       ...claim,
     }
-    await this.#call('heartbeat.send', {
+    await this.#call('report.send', {
       position: { run: 'stolen', sequence: 1 },
       bootId: this.machine.bootId,
-      memberId: 0,
-      silentForMs: 0,
       reports: [{ kind: 'state', state }],
     })
     this.#countRefusal('unit of another')
@@ -303,6 +300,13 @@ export class StolenWorker {
   async #callAsVoter({ id }: SimulatedMachine): Promise<void> {
     const [method, body] = this.#random.pick([
       ['heartbeat.table', {}],
+      [
+        'report.relay',
+        {
+          machine: id,
+          batch: { position: { run: 'stolen', sequence: 1 }, bootId: '', reports: [] },
+        },
+      ],
       ['leader.transfer', { to: 1 }],
       ['ca.rotate', { force: true }],
       ['lease.list', { after: '' }],

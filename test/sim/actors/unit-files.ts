@@ -42,8 +42,8 @@ export function unitFiles(pinnedTo: MachineId): readonly UnitFile[] {
     unit('fast.service', 'MachineMetadata=disk=ssd'),
     unit('here.service', `MachineID=${pinnedTo}`),
     unit('everywhere.service', 'Global=true'),
-    unit('alone.service', 'Fencing=stop'),
-    unit('alone-slow.service', 'Fencing=stop\nFencingGrace=1s', ''),
+    unit('alone.service', 'Fencing=stop\nFencingTimeout=2s'),
+    unit('alone-slow.service', 'Fencing=stop\nFencingTimeout=5s\nFencingGrace=1s', ''),
     unit('hello@.service', ''),
     { name: pulledUnit, file: serviceSection(`--pull always ${init}`, pulledImage) },
   ]

@@ -12,7 +12,7 @@ import { assertHolds, type Invariant } from './invariant.ts'
 const withFencing = memoize((running: readonly ContainerFacts[]) =>
   running.flatMap(({ labels, id }) => {
     const owner = readLabels(labels)
-    return owner?.fenceGraceMs === undefined ? [] : { owner, id }
+    return owner?.fence === undefined ? [] : { owner, id }
   }),
 )
 

@@ -9,16 +9,15 @@
  * - The machine is about to reboot for an upgrade, or to be switched off.
  */
 import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
+import { fencingTimeoutMsMin } from '../../../src/base/units/fencing-times.ts'
 import { postStartSuffix, readLabels } from '../../../src/core/reconcile/labels.ts'
-import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import { placements, units } from '../../../src/core/records/keyspace.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
-/** Any small count works, because the fencing deadline is the same for all clusters of up to 1000 machines. */
-const machineCount = 1
-const { fenceMs } = deadlines(machineCount)
+const timeoutOf = ({ labels }: ContainerFacts): number =>
+  readLabels(labels)?.fence?.timeoutMs ?? Infinity
 
 export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Invariant {
   const name = 'no unjustified stops'
@@ -32,8 +31,8 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       if (owner === undefined || container.name.endsWith(postStartSuffix)) return
       // The machine is about to reboot or to be switched off.
       if (machine.process?.agent?.isKeepingUnitsStopped === true) return
-      const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container.id)
-      const usesFencing = owner.fenceGraceMs !== undefined
+      const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container)
+      const usesFencing = owner.fence !== undefined
       if (usesFencing && isFenced) return
       if (hasTimedOut(records, container, machine)) return
       if (requiresStoppedUnit(records, machine, owner.unit)) return
@@ -93,10 +92,10 @@ function hasTimedOut(
  * True when the fencer (the process that enforces `Fencing=stop`) has killed the container, or the fencing deadline has
  * passed.
  */
-function isPastDeadline({ process, fencer }: SimulatedMachine, id: string): boolean {
+function isPastDeadline({ process, fencer }: SimulatedMachine, container: ContainerFacts): boolean {
   const sentMs = process?.agent?.lastAckedSentAtMs
   const ageMs = sentMs === undefined ? Infinity : (process?.clock.monotonicMs() ?? 0) - sentMs
-  return fencer.fenced.has(id) || ageMs >= fenceMs
+  return fencer.fenced.has(container.id) || ageMs >= timeoutOf(container)
 }
 
 /**
@@ -125,8 +124,9 @@ class AcknowledgementGaps {
       if (sentMs === previousMs) continue
       this.#newest[at] = sentMs
       if (previousMs === undefined || sentMs === undefined || process === undefined) continue
-      if (process.clock.monotonicMs() - previousMs < fenceMs) continue
-      for (const { id } of engine.running) this.overdue.add(id)
+      const gapMs = process.clock.monotonicMs() - previousMs
+      if (gapMs < fencingTimeoutMsMin) continue
+      for (const each of engine.running) if (gapMs >= timeoutOf(each)) this.overdue.add(each.id)
     }
   }
 }

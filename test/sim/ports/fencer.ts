@@ -49,10 +49,11 @@ export class SimulatedFencer {
     isAlive = (): boolean => true,
   ): Fencer {
     return {
-      send: async ({ deadlineMs, guard, drop }) => {
-        const leftMs = deadlineMs === undefined ? undefined : deadlineMs - clock.monotonicMs()
-        const ownDeadlineMs = leftMs === undefined ? undefined : this.#clock.monotonicMs() + leftMs
-        const request = { deadlineMs: ownDeadlineMs, guard: [...guard], drop: [...drop] }
+      send: async ({ acknowledgedMs, guard, drop }) => {
+        const offsetMs =
+          acknowledgedMs === undefined ? undefined : acknowledgedMs - clock.monotonicMs()
+        const ownMs = offsetMs === undefined ? undefined : this.#clock.monotonicMs() + offsetMs
+        const request = { acknowledgedMs: ownMs, guard: [...guard], drop: [...drop] }
         const epoch = this.#epoch
         if (this.startupMs > 0) {
           this.#started ??= sleep(this.#clock, this.startupMs)

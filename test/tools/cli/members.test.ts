@@ -297,7 +297,7 @@ t.test('a switched-off machine can leave without reporting its units as stopped'
 })
 
 t.test('only --confirm-off unplaces a Fencing=stop unit that never reported a stop', async (t) => {
-  const fence = { graceMs: 0, leaving: true, changed: true } as const
+  const fence = { timeoutMs: 2000, graceMs: 0, leaving: true, changed: true } as const
   const { jangada, isPlaced } = await withFourthMachine(t, { status: 'left' }, { fence })
   const { out } = await jangada('machine rm n4 --force')
   t.ok(isPlaced())

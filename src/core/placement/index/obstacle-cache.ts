@@ -37,6 +37,7 @@ const ignoredRules: { readonly [K in keyof PlacementRules]?: undefined } = {
   prefer: undefined,
   strategy: undefined,
   priority: undefined,
+  fencingTimeoutMs: undefined,
   fencingGraceMs: undefined,
   minAvailable: undefined,
 }

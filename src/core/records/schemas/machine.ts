@@ -191,7 +191,7 @@ export const machineSchema = Type.Object({
   /** The machine is lost because it did not wake. Its next registration removes the field. */
   wakeFailed: Type.Optional(Type.Literal(true)),
   /**
-   * The machine's verified BMC has said "off" since the machine was lost. So nothing runs there: after a boot, only the
+   * The machine's verified BMC, or an operator, has said "off" since the machine was lost. So nothing runs there: after a boot, only the
    * agent starts units. Its next registration removes the field.
    */
   seenOff: Type.Optional(Type.Literal(true)),

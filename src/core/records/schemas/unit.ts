@@ -155,7 +155,8 @@ export const placementSchema = Type.Object({
   /** Present when the unit must never run on two machines at once (`Fencing=stop`). */
   fence: Type.Optional(
     Type.Object({
-      /** The grace period that the unit gets when the fencer process stops it on a partitioned machine. */
+      /** See `FencingTimes`. */
+      timeoutMs: count,
       graceMs: count,
       /**
        * The unit must stop on this machine permanently. The placement is deleted when the agent reports the
@@ -163,7 +164,7 @@ export const placementSchema = Type.Object({
        */
       leaving: Type.Optional(Type.Literal(true)),
       /**
-       * While the unit was placed here, its file was changed to `Fencing=stop` or to a shorter `graceMs`. The fencer
+       * While the unit was placed here, its file was changed to `Fencing=stop` or to shorter times. The fencer
        * applies the change only after the agent has reported on the new unit file.
        */
       changed: Type.Optional(Type.Literal(true)),

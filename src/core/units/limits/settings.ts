@@ -247,7 +247,7 @@ export const settingRows: readonly SettingRow[] = [
       Service.{Restart,RestartSec,TimeoutSec,TimeoutStartSec,TimeoutStopSec,KillMode,Type,RemainAfterExit}
       Service.{StartLimitBurst,StartLimitInterval} X-Compose.Mode
       X-Fleet.{UpdateParallelism,UpdateDelay,UpdateMonitor,UpdateOrder,UpdateFailureAction,MinAvailable}
-      X-Fleet.{Fencing,FencingGrace,KeepAnonymousVolumes,RestartUnhealthy,WaitForAttach,AutoRemove}`,
+      X-Fleet.{Fencing,FencingTimeout,FencingGrace,KeepAnonymousVolumes,RestartUnhealthy,WaitForAttach,AutoRemove}`,
     compose: `restart deploy.restart_policy.{condition,delay,max_attempts,window} x-fencing /x-fencing
       deploy.update_config.{parallelism,delay,monitor,order,failure_action,max_failure_ratio}`,
   },

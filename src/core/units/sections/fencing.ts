@@ -1,21 +1,27 @@
 /** The keys of `[X-Fleet]` that state what happens to a unit when its machine is partitioned from the cluster. */
+import {
+  defaultFencingTimeoutMs,
+  fencingTimeoutMsMin,
+  timesForFailover,
+} from '../../../base/units/fencing-times.ts'
 import type { Report } from '../syntax/diagnostics.ts'
 import { valuesOfKey } from './service.ts'
 import { parseTimeSpan } from '../syntax/time-span.ts'
-import type { LocatedOption } from '../types.ts'
+import type { ContainerUnitSpec, LocatedOption } from '../types.ts'
 import type { PlacementRules } from '../../../base/units/placement-rules.ts'
 import { failoverKeys } from './volume-policy.ts'
 import { valueFault } from '../syntax/faults.ts'
 
-export type FencingRules = Pick<PlacementRules, 'fencing' | 'fencingGraceMs'>
+export type FencingRules = Pick<PlacementRules, 'fencing' | 'fencingTimeoutMs' | 'fencingGraceMs'>
 
-export const fencingKeys: readonly string[] = ['Fencing', 'FencingGrace']
+export const fencingKeys: readonly string[] = ['Fencing', 'FencingTimeout', 'FencingGrace']
 
 /**
  * The limit for `FencingGrace=`, the time from SIGTERM to SIGKILL. It is limited because failover must wait until the
  * grace period is over.
  */
 const graceMsMax = 60_000
+const timeoutMsMax = 3_600_000
 
 export function readFencing(
   options: readonly LocatedOption[],
@@ -52,5 +58,47 @@ export function readFencing(
       ),
     )
   }
-  return { fencing: isStop ? 'stop' : 'keep', fencingGraceMs: graceMs ?? 0 }
+  const fencingTimeoutMs = readTimeout(last('FencingTimeout'), failsOver, report)
+  return {
+    fencing: isStop ? 'stop' : 'keep',
+    fencingTimeoutMs,
+    fencingGraceMs: Math.round(graceMs ?? 0),
+  }
+}
+
+function readTimeout(
+  option: LocatedOption | undefined,
+  failsOver: boolean,
+  report: Report,
+): number {
+  if (option === undefined) return defaultFencingTimeoutMs
+  const refuse = (reason: string): void =>
+    report(option.line, valueFault(option.name, `${option.value}: ${reason}`))
+  const timeoutMs = Math.round(parseTimeSpan(option.value) ?? 0)
+  if (failsOver) refuse('the time follows from VolumeFailoverAfter=. Remove the line')
+  else if (timeoutMs < fencingTimeoutMsMin || timeoutMs > timeoutMsMax)
+    refuse('expected a time from 2s to 1h')
+  return timeoutMs
+}
+
+/** Replaces the times of `readFencing` if the unit's volumes fail over. */
+export function failoverFencing(
+  options: readonly LocatedOption[],
+  {
+    placement,
+    volumePolicy,
+    timeoutStopMs,
+  }: Pick<ContainerUnitSpec, 'placement' | 'volumePolicy' | 'timeoutStopMs'>,
+): Partial<FencingRules> {
+  if (volumePolicy?.failover === undefined) return {}
+  const { intervalMs, failover } = volumePolicy
+  const hasGrace = valuesOfKey(options, 'X-Fleet', 'FencingGrace').length > 0
+  const { timeoutMs, graceMs } = timesForFailover(
+    { intervalMs, failover },
+    {
+      graceMs: hasGrace ? placement.fencingGraceMs : undefined,
+      stopTimeoutMs: timeoutStopMs ?? Infinity,
+    },
+  )
+  return { fencingTimeoutMs: timeoutMs, fencingGraceMs: graceMs }
 }

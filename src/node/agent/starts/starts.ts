@@ -37,7 +37,7 @@ import { type Clock, sleep } from '../../../ports/clock.ts'
 import { type Containers, faultOf } from '../../../ports/engine/containers.ts'
 import type { CopyImage, PullLimits } from '../../../ports/engine/images.ts'
 import type { Attachment, Attachments } from '../exec/attachments.ts'
-import { type Fence, StartNotAllowed } from '../fence.ts'
+import { type Fence, type Permit, StartNotAllowed } from '../fence.ts'
 import type { JobInstances } from '../job-instances.ts'
 import type { KeptVolumes } from '../volumes/kept-volumes.ts'
 import type { ClusterSocket } from '../overlay/cluster-socket.ts'
@@ -117,7 +117,6 @@ export interface StartsOptions extends ContainerContext {
 
 export type StartAction = Extract<Action, { kind: 'start' }>
 export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
-
 
 /** Twice the time for which `compose run` waits for a node that restarts. */
 const clientWaitMsMax = 120_000
@@ -366,8 +365,8 @@ export class Starts {
    */
   async #startAttached(ready: CompleteContainer, attempt: Attempt): Promise<void> {
     const { containers } = this.#options
-const { signal, report } = attempt
-const image = ready.container.Image
+    const { signal, report } = attempt
+    const image = ready.container.Image
     const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
     if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
     report({ state: 'starting', step: 'client' }, '')
@@ -382,7 +381,6 @@ const image = ready.container.Image
     }
   }
 
-
   /** With `AutoRemove=true`, the client has left if an earlier run was interrupted, and nobody else would remove the unit. */
   async #waitForClient({ action, spec, signal }: Attempt): Promise<Attachment> {
     const { attachments, clock } = this.#options
@@ -393,7 +391,10 @@ const image = ready.container.Image
       return await attachments.waitForClient(action, AbortSignal.any([signal, expiry.signal]))
     } catch (error) {
       if (!expiry.signal.aborted) throw error
-      throw new Error('its client has left, so its command may have run only in part, or not at all', { cause: error })
+      throw new Error(
+        'its client has left, so its command may have run only in part, or not at all',
+        { cause: error },
+      )
     } finally {
       timer.cancel()
     }
@@ -585,14 +586,18 @@ const image = ready.container.Image
    * Resolves with the fence's start permit (see `Fence.permit`) for a unit that must never run twice, and with
    * undefined for any other unit. Rejects with `StartNotAllowed`.
    */
-  async #permit({ action, spec }: Attempt): Promise<number | undefined> {
+  async #permit({ action, spec }: Attempt): Promise<Permit | undefined> {
     if (spec.placement.fencing !== 'stop') return undefined
-    return this.#options.fence.permit(action.unit, action.generation)
+    return this.#options.fence.permit(
+      action.unit,
+      action.generation,
+      spec.placement.fencingTimeoutMs,
+    )
   }
 
-  #guard({ action, spec }: Attempt, permit: number, id: string): Promise<void> {
-    const graceMs = spec.placement.fencingGraceMs
-    return this.#options.fence.guard(permit, { id, unit: action.unit, graceMs })
+  #guard({ action, spec }: Attempt, permit: Permit, id: string): Promise<void> {
+    const { fencingTimeoutMs: timeoutMs, fencingGraceMs: graceMs } = spec.placement
+    return this.#options.fence.guard(permit, { id, unit: action.unit, timeoutMs, graceMs })
   }
 
   /**

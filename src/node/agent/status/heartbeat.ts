@@ -2,11 +2,11 @@
  * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to one voter. A second one, the *spare*,
  * gets it too while the first is late, and always if the first is on this machine. The next voter replaces a spare that
  * acknowledges nothing, whether it is dead or has lost the leader.
+ * Their rate does not depend on how long the answers take, and they carry no unit states (`report-loop.ts`).
  * The first heartbeat is sent as soon as the agent starts. It does not wait
  * for the engine or the store.
  */
 import { memoize } from '../../../base/collections/memoize.ts'
-import { fnv1a } from '../../../base/encoding/fnv.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { KnownMachines } from '../../cluster-state/known-machines.ts'
 import type { MachineId } from '../../../base/ids.ts'
@@ -16,18 +16,19 @@ import { sleep, Sleeper, type Clock, untilTickMs } from '../../../ports/clock.ts
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import type { Heartbeat, AgentHeartbeatResponse } from '../../replica/heartbeat-messages.ts'
-import type { Reports } from './reports.ts'
 
-/** A voter, identified by its machine. */
+/** A member, identified by its machine. */
 export interface HeartbeatTarget {
   readonly machine: MachineId
+  /** A learner gets heartbeats only while the voters do not answer. It may have become a voter. */
+  readonly isLearner?: boolean
 }
 
 /** Sends heartbeats to the voters. The code that creates the agent supplies this transport. */
 export interface HeartbeatTransport {
   /** The known voters, in any order. */
   targets(): readonly HeartbeatTarget[]
-  /** Rejects within about a second when the voter or its leader does not answer. */
+  /** Rejects if the voter or its leader does not answer within `hungMs`, and sooner if one of them is dead. */
   send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse>
 }
 
@@ -39,39 +40,32 @@ export interface HeartbeatLoopOptions {
   readonly log: Log
   readonly metrics: Metrics
   readonly transport: HeartbeatTransport
-  readonly reports: Reports
   /** The conditions of this machine; undefined until they have been measured. */
   readonly conditions: () => readonly ReportedCondition[] | undefined
   readonly bootId: () => Promise<string>
   /** The Raft member on this machine; 0 when there is none. */
   readonly memberId: () => number
   readonly machines: Pick<KnownMachines, 'readyCount'>
-  /** Whether units stop at the fencing deadline. */
-  readonly isGuarding: () => boolean
   /** Called when the leader does not consider this machine ready, so the agent must register it. */
   readonly onRegister: () => void
   /** Called when the leader reports that another machine with the same identity was already running. */
   readonly onDuplicateIdentity: () => void
   readonly onNewLeader: () => void
+  /** The leader of `term` has answered through `voter`, whatever its verdict. */
+  readonly onAnswered: (voter: MachineId, term: number) => void
   /** A heartbeat that was sent at `sentMs` has been acknowledged. */
   readonly onAcknowledged: (sentMs: number) => void
 }
 
 /** The spare gets a heartbeat this often, so that a failure of the first causes no storm of handshakes. */
 const keepConnectedEveryMs = 10_000
-/** After an election, the agents spread their reports over this time for each machine of the cluster. */
-const resendMsPerMachine = 10
 /**
  * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until a pending one
- * is answered or fails.
+ * is answered or fails. That many are sent within the timeout, so a slow voter sees no gap.
  */
-const unansweredMax = { usual: 4, nearFencing: 12 }
-/**
- * A change triggers an early heartbeat, but at least this long must pass after the previous heartbeat. So the first
- * change is sent at once, and the changes that follow it are batched. A large cluster batches more.
- */
-const combineChangesMs = (machines: number): number =>
-  Math.min(Math.max(20, machines / 2), deadlines(machines).agentHeartbeatMs)
+const unansweredMax = 16
+/** The shortest time between two heartbeats, if a change causes an early one. */
+const pauseMsMin = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
 export const stopNoticeTimeoutMsMin = 300
 /**
@@ -80,15 +74,17 @@ export const stopNoticeTimeoutMsMin = 300
  */
 const announceStopAttempts = 3
 
-/** All targets, in an order that differs between machines. The one on this machine is last. */
+/** All targets, in an order that differs between machines. The learners follow the voters, and this machine is last. */
 export function spreadTargets(
   targets: readonly HeartbeatTarget[],
   ownMachine: string,
 ): readonly HeartbeatTarget[] {
   const others = sortByMachine(targets).filter(({ machine }) => machine !== ownMachine)
-  const start = others.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % others.length
+  const voters = others.filter(({ isLearner }) => !isLearner)
+  const learners = others.filter(({ isLearner }) => isLearner)
+  const start = voters.length === 0 ? 0 : Number.parseInt(ownMachine.slice(-8), 16) % voters.length
   const self = targets.filter(({ machine }) => machine === ownMachine)
-  return [...others.slice(start), ...others.slice(0, start), ...self]
+  return [...voters.slice(start), ...voters.slice(0, start), ...learners, ...self]
 }
 
 const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
@@ -98,11 +94,13 @@ const sortByMachine = memoize((targets: readonly HeartbeatTarget[]) =>
 export class HeartbeatLoop {
   readonly #options: HeartbeatLoopOptions
   #spare: MachineId | undefined
+  /** When the spare last got a heartbeat. */
+  #spareUsedMs = -Infinity
   /** Since when the spare has got every heartbeat, and acknowledged none. */
   #spareSilentSinceMs = Infinity
   readonly #unanswered = new Map<MachineId, number>()
-  /** For each voter, when the last heartbeat that it has acknowledged was sent. */
-  readonly #answeredSentMs = new Map<MachineId, number>()
+  /** For each voter, when it last answered. One whose answers are slow but steady is not late. */
+  readonly #answeredMs = new Map<MachineId, number>()
   /** The highest term in any response. Responses with a lower term come from deposed leaders. */
   #term = 0
   #bootId: string | undefined
@@ -133,18 +131,13 @@ export class HeartbeatLoop {
       const sentMs = clock.monotonicMs()
       void this.#sendAll(this.#targets(), {})
       const { agentHeartbeatMs } = deadlines(machines.readyCount)
-      const everyMs = this.#isNearFencing ? agentHeartbeatMs / 4 : agentHeartbeatMs
-      const isWoken = await this.#sleeper.sleep(untilTickMs(clock, everyMs))
+      const isWoken = await this.#sleeper.sleep(untilTickMs(clock, agentHeartbeatMs))
       if (!isWoken) continue
-      await sleep(
-        clock,
-        Math.max(0, sentMs + combineChangesMs(machines.readyCount) - clock.monotonicMs()),
-        signal,
-      )
+      await sleep(clock, Math.max(0, sentMs + pauseMsMin - clock.monotonicMs()), signal)
     }
   }
 
-  /** Sends the next heartbeat soon, because there is a change to report. */
+  /** Sends the next heartbeat soon, because the machine's conditions or its record have changed. */
   sendSoon(): void {
     this.#sleeper?.wake()
   }
@@ -181,78 +174,61 @@ export class HeartbeatLoop {
     stopWaiting.abort()
   }
 
-  /** Just before units are fenced, all voters get frequent heartbeats, so that any contact with a leader saves them. */
-  get #isNearFencing(): boolean {
-    const { machines, clock, isGuarding } = this.#options
-    const { fenceMs } = deadlines(machines.readyCount)
-    const ageMs = clock.monotonicMs() - (this.#lastAckedSentAtMs ?? -Infinity)
-    return ageMs > 0.6 * fenceMs && ageMs < fenceMs && isGuarding()
-  }
-
   #targets(): readonly HeartbeatTarget[] {
     const { transport, machineId, machines, clock } = this.#options
     const all = spreadTargets(transport.targets(), machineId)
-    const first = all.find(({ machine }) => machine === machineId) ?? all[0]
+    const first =
+      all.find(({ machine, isLearner }) => machine === machineId && !isLearner) ?? all[0]
     const others = all.filter(({ machine }) => machine !== first?.machine)
     const nowMs = clock.monotonicMs()
-    const lateMs = 1.9 * deadlines(machines.readyCount).agentHeartbeatMs
-    const at = others.findIndex(({ machine }) => machine === this.#spare)
+    const lateMs = 1.5 * deadlines(machines.readyCount).agentHeartbeatMs
+    const isFirstLate =
+      nowMs - ((first && this.#answeredMs.get(first.machine)) ?? -Infinity) > lateMs
+    const at = others.findIndex(
+      ({ machine, isLearner }) => machine === this.#spare && (isFirstLate || !isLearner),
+    )
     const isReplaced = at < 0 || nowMs - this.#spareSilentSinceMs > lateMs
     const spare = others[isReplaced ? (at + 1) % others.length : at]
-    if (first === undefined || spare === undefined || this.#isNearFencing) return all
-    const ageMs = (machine: MachineId): number =>
-      nowMs - (this.#answeredSentMs.get(machine) ?? -Infinity)
+    if (first === undefined || spare === undefined) return all
     const needsSpare =
-      first.machine === machineId ||
-      ageMs(first.machine) > lateMs ||
-      ageMs(this.#spare ?? spare.machine) > keepConnectedEveryMs
+      first.machine === machineId || isFirstLate || nowMs - this.#spareUsedMs > keepConnectedEveryMs
     if (isReplaced || !needsSpare) this.#spareSilentSinceMs = Infinity
     if (!needsSpare) return [first]
     this.#spare = spare.machine
+    this.#spareUsedMs = nowMs
     this.#spareSilentSinceMs = Math.min(this.#spareSilentSinceMs, nowMs)
     return [first, spare]
   }
 
   /** Sends one heartbeat to each target. Resolves with true when all of them received it. */
   async #sendAll(targets: readonly HeartbeatTarget[], extra: Partial<Heartbeat>): Promise<boolean> {
-    const { clock, reports, memberId } = this.#options
+    const { clock, memberId } = this.#options
     const conditions = this.#options.conditions()
-    const { reports: dueReports, versions } = reports.reportsToSend(
-      clock.monotonicMs(),
-      this.#options.machines.readyCount,
-    )
     this.#sequence += 1
     const heartbeat: Heartbeat = {
       position: { run: this.#options.processId, sequence: this.#sequence },
       bootId: this.#bootId ?? '',
       memberId: memberId(),
       silentForMs: 0,
-      reports: [...dueReports],
       ...(conditions === undefined ? {} : { conditions: [...conditions] }),
       wallMs: clock.wallMs(),
       ...extra,
     }
-    const received = await Promise.all(
-      targets.map((target) => this.#send(target, heartbeat, versions)),
-    )
+    const received = await Promise.all(targets.map((target) => this.#send(target, heartbeat)))
     return received.every(Boolean)
   }
 
-  async #send(
-    target: HeartbeatTarget,
-    heartbeat: Heartbeat,
-    versions: ReadonlyMap<string, number>,
-  ): Promise<boolean> {
+  async #send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<boolean> {
     const { transport, clock, log, metrics } = this.#options
     const { machine } = target
     const unanswered = this.#unanswered.get(machine) ?? 0
-    if (unanswered >= unansweredMax[this.#isNearFencing ? 'nearFencing' : 'usual']) return false
+    if (unanswered >= unansweredMax) return false
     this.#unanswered.set(machine, unanswered + 1)
     const sentMs = clock.monotonicMs()
     try {
-      this.#handleResponse(await transport.send(target, heartbeat), versions, sentMs)
+      this.#handleResponse(machine, await transport.send(target, heartbeat), sentMs)
       if (machine === this.#spare) this.#spareSilentSinceMs = Infinity
-      this.#answeredSentMs.set(machine, sentMs)
+      this.#answeredMs.set(machine, clock.monotonicMs())
       metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
       return true
     } catch (error) {
@@ -264,7 +240,10 @@ export class HeartbeatLoop {
       // A voter that does not know of a leader has still received the heartbeat.
       const isReceived =
         isJangadaError(error, 'JGD_NOT_LEADER') || isJangadaError(error, 'JGD_NO_QUORUM')
-      if (!isReceived && machine === this.#spare) this.#spareSilentSinceMs = -Infinity
+      if (!isReceived && machine === this.#spare) {
+        this.#spareSilentSinceMs = -Infinity
+        this.#spareUsedMs = -Infinity
+      }
       return isReceived
     } finally {
       const stillUnanswered = (this.#unanswered.get(machine) ?? 1) - 1
@@ -273,25 +252,18 @@ export class HeartbeatLoop {
     }
   }
 
-  #handleResponse(
-    response: AgentHeartbeatResponse,
-    versions: ReadonlyMap<string, number>,
-    sentMs: number,
-  ): void {
-    const { reports, clock, machineId, machines, onRegister, onAcknowledged } = this.#options
+  #handleResponse(voter: MachineId, response: AgentHeartbeatResponse, sentMs: number): void {
+    const { onAnswered, onRegister, onAcknowledged } = this.#options
     if (response.term < this.#term) return
     if (response.term > this.#term) {
       this.#term = response.term
-      // The new leader has received only the reports in this heartbeat, so send all others again.
-      const turn = fnv1a(machineId) % Math.max(1, machines.readyCount)
-      reports.resendAllAfter(turn * resendMsPerMachine, clock.monotonicMs(), machines.readyCount)
       this.#options.onNewLeader()
     }
     if (response.isDuplicateIdentity === true) {
       this.#options.onDuplicateIdentity()
       return
     }
-    reports.markAcknowledged(versions)
+    onAnswered(voter, response.term)
     if (response.verdict === 'register') {
       onRegister()
       return

@@ -1,6 +1,6 @@
 /**
  * Selects the reports about this machine's units that the leader still needs: those that changed since the
- * last acknowledged heartbeat. All reports are sent again to each new leader, because a leader may acknowledge a report and die
+ * last acknowledged batch. All reports are sent again to each new leader, because a leader may acknowledge a report and die
  * before it writes the report to the store. They are also repeated, so that a controller may drop them.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
@@ -8,10 +8,10 @@ import { isActive } from '../../../base/units/run.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import {
   bytesOfReport,
-  maxReportBytesPerHeartbeat,
-  maxStatesPerHeartbeat,
+  batchBytesMax,
+  reportsPerBatchMax,
   type UnitReport,
-} from '../../replica/heartbeat-messages.ts'
+} from '../../replica/report-messages.ts'
 
 const resendEveryMs = 10_000
 /** Most units are active, and the leader retries the writes of their states itself. So a large cluster repeats those less often. */
@@ -73,8 +73,8 @@ export class Reports {
   }
 
   /**
-   * The reports for one heartbeat, beginning with the oldest. Pass `versions` to `markAcknowledged` once the
-   * heartbeat is acknowledged.
+   * The reports for one batch, beginning with the oldest. Pass `versions` to `markAcknowledged` once the
+   * batch is acknowledged.
    */
   reportsToSend(
     nowMs: number,
@@ -88,10 +88,10 @@ export class Reports {
     const versions = new Map<string, number>()
     let bytes = 0
     for (const [unit, { report, version, hold }] of this.#entries) {
-      if (reports.length >= maxStatesPerHeartbeat) break
+      if (reports.length >= reportsPerBatchMax) break
       if (this.#acknowledged.get(unit) === version || nowMs < hold.untilMs) continue
       bytes += bytesOfReport(report)
-      if (bytes > maxReportBytesPerHeartbeat) break
+      if (bytes > batchBytesMax) break
       reports.push(report)
       versions.set(unit, version)
     }

@@ -3,9 +3,11 @@
  * machines are lost. This file receives the heartbeats, confirms the leader's quorum and writes the records.
  */
 import { memoize } from '../../../base/collections/memoize.ts'
-import { describeError } from '../../../base/errors.ts'
+import { setNewest } from '../../../base/collections/set-newest.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
+import type { FencingTimes } from '../../../base/units/fencing-times.ts'
 import { deadlines, fencingWaitMs, timeScale } from '../../../core/liveness/deadlines.ts'
 import {
   areManyLate,
@@ -15,12 +17,13 @@ import {
 } from '../../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
 import {
-  isEarlier,
   type HeartbeatAge,
   type HeartbeatPosition,
   type HeartbeatTable,
+  isEarlier,
+  trackedMachinesMax,
 } from '../../../core/liveness/heartbeat-table.ts'
-import { machines } from '../../../core/records/keyspace.ts'
+import { machines, upgrades } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
@@ -32,9 +35,11 @@ import {
   type RelayedHeartbeat,
   type RelayResponse,
   toBootIdentity,
-  type UnitReport,
   type Verdict,
 } from '../../replica/heartbeat-messages.ts'
+import type { UnitReport } from '../../replica/report-messages.ts'
+import type { LeaderReportHandler } from '../../replica/report-relay.ts'
+import { upgradeSilenceMs } from '../../upgrade/trial.ts'
 import type { ResponseOf } from '../../wire/calls.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import {
@@ -96,10 +101,12 @@ export class LivenessController {
     { readonly memberId: number; readonly sinceMs: number }
   >()
   /**
-   * For each machine, the position (in the agent's send order) of the last heartbeat that was handled. Reports in
-   * earlier heartbeats are outdated.
+   * For each machine, the position (in the agent's send order) of the last heartbeat that was handled. The
+   * conditions in earlier heartbeats are outdated.
    */
   readonly #lastPositions = new Map<MachineId, HeartbeatPosition>()
+  /** The same for the batches of reports. */
+  readonly #lastBatches = new Map<MachineId, HeartbeatPosition>()
   /**
    * For each machine, an upper bound on the send time of the last heartbeat that this leader acknowledged.
    */
@@ -150,7 +157,7 @@ export class LivenessController {
         continue
       }
       table.record(machine, atMs, heartbeatStatus(heartbeat, atMs))
-      // A later heartbeat has arrived first. It had the same reports or newer ones: see `Reports`.
+      // A later heartbeat has arrived first.
       if (isEarlier(heartbeat.position, this.#lastPositions.get(machine))) continue
       this.#lastPositions.set(machine, heartbeat.position)
       if (this.#reportedMembers.get(machine)?.memberId !== heartbeat.memberId) {
@@ -177,11 +184,26 @@ export class LivenessController {
     }
   }
 
-  /** A failure costs the machine its reports, which it repeats. It must not cost other machines their verdicts. */
+  /**
+   * Needs no quorum: the agent repeats all reports when it hears of a later term. Throws JGD_IDENTITY_IN_USE for a copy of
+   * the machine.
+   */
+  readonly handleReports: LeaderReportHandler = (machine, { position, bootId, reports }) => {
+    const { bootIdentities, leaderTerm, onReports } = this.#options
+    if (bootIdentities.isDuplicate(machine, bootId))
+      throw new JangadaError('JGD_IDENTITY_IN_USE', 'another machine runs with this identity')
+    // A later batch has the same reports or newer ones: see `Reports`.
+    if (!isEarlier(position, this.#lastBatches.get(machine))) {
+      setNewest(this.#lastBatches, machine, position, trackedMachinesMax)
+      onReports(machine, reports)
+    }
+    return { term: leaderTerm.term }
+  }
+
+  /** A failure must not cost other machines their verdicts. */
   #passOn(machine: MachineId, relayed: RelayedHeartbeat): void {
-    const { context, onReports, onHeartbeat } = this.#options
+    const { context, onHeartbeat } = this.#options
     try {
-      if (relayed.heartbeat.reports.length > 0) onReports(machine, relayed.heartbeat.reports)
       onHeartbeat(relayed)
     } catch (error) {
       context.log.warn('cannot use the heartbeat of a machine', {
@@ -199,13 +221,13 @@ export class LivenessController {
    * The fencing deadline grows with the number of machines. This function counts every machine that has a record. The
    * agent's count is never higher, so the agent's deadline is never later than the one computed here.
    */
-  msUntilFenced(machine: MachineId, graceMs: number): number {
+  msUntilFenced(machine: MachineId, times: FencingTimes): number {
     const { context, leaderTerm } = this.#options
     const acknowledgedMs = Math.max(
       leaderTerm.electedMs,
       this.#acknowledgedMs.get(machine) ?? -Infinity,
     )
-    const stopMs = fencingWaitMs(deadlines(this.#machines.items.size), graceMs)
+    const stopMs = fencingWaitMs(deadlines(this.#machines.items.size), times)
     return acknowledgedMs + stopMs - context.clock.monotonicMs()
   }
 
@@ -227,11 +249,10 @@ export class LivenessController {
 
   /**
    * Whether the leader confirms its quorum for this heartbeat immediately, instead of at the next Raft tick. True if
-   * the heartbeat has reports (the agent repeats them until they are acknowledged), if the agent is stopping (it waits
-   * for the response), or after a gap in the acknowledgements (its fencing deadline may be near).
+   * the agent is stopping (it waits for the response), or after a gap in the acknowledgements (its fencing deadline may be near).
    */
   #isUrgent({ machine, heartbeat }: RelayedHeartbeat, nowMs: number): boolean {
-    if (heartbeat.reports.length > 0 || heartbeat.agentStops || !isMachineId(machine)) return true
+    if (heartbeat.agentStops || !isMachineId(machine)) return true
     const gapMs = nowMs - (this.#acknowledgedMs.get(machine) ?? -Infinity)
     return gapMs > deadlines(this.#machines.items.size).probeMs
   }
@@ -352,11 +373,26 @@ export class LivenessController {
     return {
       id,
       lastHeartbeatMs,
-      silentUntilMs: table.silentUntilMs(id),
+      silentUntilMs: Math.max(
+        table.silentUntilMs(id),
+        isProbeUnanswered ? 0 : this.#upgradeEndMs(id),
+      ),
       isProbeUnanswered,
       pauseMs: this.#probes.pauseMs(id),
       agentSilenceMs: this.#probes.agentSilenceMs(id),
     }
+  }
+
+  /** The record of the upgrade gives its machine time, because a busy node may exit before it has announced its stop. */
+  #upgradeEndMs(id: MachineId): number {
+    const { context, leaderTerm, table } = this.#options
+    const item = context.store.member.store.get(upgrades.key('current'))
+    const upgrade = item && upgrades.read(item)?.value
+    if (upgrade === undefined) return 0
+    const isBinaryTurn =
+      upgrade.machine === id && upgrade.image === undefined && upgrade.state !== 'failed'
+    if (!isBinaryTurn && upgrade.missedBinary?.machine !== id) return 0
+    return (table.lastHeartbeatMs(id) ?? leaderTerm.electedMs) + upgradeSilenceMs
   }
 
   /**

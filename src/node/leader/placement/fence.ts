@@ -3,11 +3,12 @@
  * cut off from the cluster, its *fencer* process kills these units, so that they can safely start elsewhere.
  */
 import { type MachineId, type UnitName, machineId } from '../../../base/ids.ts'
+import type { FencingTimes } from '../../../base/units/fencing-times.ts'
 import { machines, placements, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { PlacementRecord } from '../../../core/records/schemas/unit.ts'
-import type { PlacementRules } from '../../../base/units/placement-rules.ts'
+import { fencingTimesOf, type PlacementRules } from '../../../base/units/placement-rules.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { needsAgentReport } from '../../cluster-state/left-machines.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
@@ -16,18 +17,19 @@ import type { RecordView } from '../../cluster-state/record-view.ts'
 /**
  * The `fence` field of a placement: present if the unit must never run twice. The new fence is marked as `changed`
  * if it is stricter than before, because the agent might not have seen it yet. Stricter means that `currentPlacement`
- * either has no fence, or has a longer grace period.
+ * either has no fence, or has a longer time.
  */
 export function fenceOf(
   rules: PlacementRules | undefined,
   currentPlacement?: PlacementRecord,
 ): Pick<PlacementRecord, 'fence'> {
-  if (rules?.fencing !== 'stop') return {}
-  const graceMs = rules.fencingGraceMs
+  const times = rules && fencingTimesOf(rules)
+  if (times === undefined) return {}
+  const { timeoutMs = Infinity, graceMs = Infinity } = currentPlacement?.fence ?? {}
   const isStricter =
-    currentPlacement !== undefined && (currentPlacement.fence?.graceMs ?? Infinity) > graceMs
+    currentPlacement !== undefined && (timeoutMs > times.timeoutMs || graceMs > times.graceMs)
   const changed = isStricter || currentPlacement?.fence?.changed === true
-  return { fence: { graceMs, ...(changed && { changed: true as const }) } }
+  return { fence: { ...times, ...(changed && { changed: true as const }) } }
 }
 
 /**
@@ -35,8 +37,8 @@ export function fenceOf(
  * stopped.
  */
 export function stopPermanently({ value }: Stored<PlacementRecord>): Operation {
-  const { graceMs, changed } = value.fence ?? { graceMs: 0, changed: true }
-  const fence = { graceMs, leaving: true, ...(changed && { changed }) } as const
+  const times = value.fence ?? ({ timeoutMs: 0, graceMs: 0, changed: true } as const)
+  const fence = { ...times, leaving: true } as const
   return placements.put({ ...value, desired: 'loaded', fence }, value.machine, value.unit)
 }
 
@@ -47,9 +49,9 @@ export const deletePlacement = (machine: string, unit: string): Operation[] => [
 ]
 
 /**
- * For a machine that is not ready: the time until its fencer is guaranteed to have stopped a unit with this grace period.
+ * For a machine that is not ready: the time until its fencer is guaranteed to have stopped a unit with these times.
  */
-export type MsUntilFenced = (machine: MachineId, graceMs: number) => number
+export type MsUntilFenced = (machine: MachineId, times: FencingTimes) => number
 
 /** Decides when the units on lost or removed machines have certainly stopped. */
 export class Fences {
@@ -73,7 +75,7 @@ export class Fences {
    */
   msUntilStopped({ fence, machine }: PlacementRecord): number | undefined {
     if (fence === undefined || this.#isReady(machine) || this.#wasSeenOff(machine)) return undefined
-    const leftMs = this.#msUntilFenced(machineId(machine), fence.graceMs)
+    const leftMs = this.#msUntilFenced(machineId(machine), fence)
     return leftMs > 0 ? leftMs : undefined
   }
 

@@ -3,7 +3,7 @@ import { describeError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Log } from '../../../ports/log.ts'
-import type { UnitReport } from '../../replica/heartbeat-messages.ts'
+import type { UnitReport } from '../../replica/report-messages.ts'
 
 type ReportedState = Extract<UnitReport, { kind: 'state' }>['state']
 

@@ -10,7 +10,7 @@ import type { MachineId } from '../../../base/ids.ts'
 import { leavingUnits, placements, states } from '../../../core/records/keyspace.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import type { UnitReport } from '../../replica/heartbeat-messages.ts'
+import type { UnitReport } from '../../replica/report-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
 

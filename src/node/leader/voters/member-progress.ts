@@ -41,6 +41,7 @@ export class MemberProgress {
   #update(): void {
     const nowMs = this.#context.clock.monotonicMs()
     const { commit, progress } = this.#status()
+    const { learners } = this.#context.store.member
     this.#commitTimes.record(nowMs, commit)
     const tracked = new Set(progress.map(({ id }) => id))
     for (const id of this.#states.keys()) if (!tracked.has(id)) this.#states.delete(id)
@@ -49,7 +50,10 @@ export class MemberProgress {
       this.#states.set(id, {
         match,
         advancedMs: previous?.match === match ? previous.advancedMs : nowMs,
-        answeredMs: recentlyActive || previous === undefined ? nowMs : previous.answeredMs,
+        answeredMs:
+          recentlyActive || previous === undefined
+            ? nowMs
+            : Math.max(previous.answeredMs, learners.answeredMs(id)),
       })
     }
   }

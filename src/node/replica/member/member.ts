@@ -33,6 +33,7 @@ import {
   invalidCommandError,
 } from '../errors.ts'
 import { chooseSuccessor } from './leadership-transfer.ts'
+import { Learners } from './learners.ts'
 import type { Leadership, MemberOptions } from './options.ts'
 import { type Committed, Proposals } from './proposals.ts'
 import {
@@ -82,6 +83,7 @@ export class Member {
   #passedToApplier: Index
   #lastTickMs: number
   #lastLeaderMessageMs: number
+  readonly learners = new Learners()
   /** The number of terms in which this member has known a leader, and the latest of those terms. */
   #termsWithLeader = { count: 0, last: 0 }
   /** This field and `#elections` are the arguments of `timers`. `#elections` is 0 while a leader is known. */
@@ -172,7 +174,9 @@ export class Member {
     for (const message of messages) {
       const { role, leader } = this.#leadership
       if (message.from === leader) this.#lastLeaderMessageMs = nowMs
-      if (message.from === leader || role === 'leader')
+      this.learners.recordMessage(message.from, nowMs)
+      const isBetweenVoters = !this.learners.has(message.from) && !this.learners.has(message.to)
+      if (isBetweenVoters && (message.from === leader || role === 'leader'))
         this.#messageDelays.recordMessage(message.from, nowMs)
       this.#stepCore({ kind: 'receive', message, nowMs })
     }
@@ -406,9 +410,11 @@ export class Member {
         this.#proposals.onDropped(effect.proposalId, effect.reason)
         return
       case 'roleChanged':
+        this.learners.reset(this.#raft.status().config.learners)
         this.#roleChanged(effect.role, effect.term, effect.leader)
         return
       case 'configChanged':
+        this.learners.reset(effect.config.learners)
         this.#options.logger.info('the members changed', { index: effect.index, ...effect.config })
         this.#leadership = {
           ...this.#leadership,
@@ -422,7 +428,9 @@ export class Member {
 
   #send(message: Message): void {
     // The core wraps every snapshot in a `sendSnapshot` effect.
-    if (message.kind !== 'snapshot') this.#options.send(message)
+    if (message.kind === 'snapshot') return
+    if (this.learners.admit(message, this.#passedToApplier, this.#lastTickMs))
+      this.#options.send(message)
   }
 
   /**

@@ -20,7 +20,7 @@ const electionTimeoutMs = 150
 const timeoutToDelayRatio = 10
 /**
  * A dead leader is noticed within the sum of these two. That leaves time to elect another one, and to acknowledge a
- * heartbeat before the fencing deadline of 2 s.
+ * heartbeat before the shortest fencing timeout, 2 s.
  */
 const longestSilenceMs = 990
 const longestJitterMs = 300

@@ -2709,6 +2709,8 @@ export interface PlacementRules {
   priority: number
   /** `stop`: the unit is stopped when its machine is partitioned from the cluster. */
   fencing: 'keep' | 'stop'
+  /** How long its machine may be cut off before the unit is fenced. */
+  fencingTimeoutMs: number
   /** The time between the stop signal and SIGKILL when the unit is fenced. */
   fencingGraceMs: number
   /** A drain, a move or a preemption stops the instance only if at least this many other instances are available. */

@@ -28,3 +28,8 @@ t.test('contradictory or unreadable fencing settings are refused', (t) => {
   t.same(read('Global=true', 'Global=', 'Fencing=stop'), { fencing: 'stop', fencingGraceMs: 0 })
   t.end()
 })
+
+t.test('FencingTimeout= names the time until the stop', async (t) => {
+  t.match(read('Fencing=stop', 'FencingTimeout=1s'), [/from 2s to 1h/])
+  t.match(read('Fencing=stop', 'FencingTimeout=2h'), [/from 2s to 1h/])
+})

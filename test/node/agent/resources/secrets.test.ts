@@ -167,5 +167,5 @@ t.test('a secret in the output of a failed container is not reported', async (t)
     /login/.test(fixture.state(unit)?.message ?? ''),
   )
   t.equal(fixture.state(unit)?.message, 'exit code 3: "login with … failed"')
-  t.notMatch(JSON.stringify([fixture.heartbeats, await fixture.events()]), /hunter2/)
+  t.notMatch(JSON.stringify([fixture.reports, await fixture.events()]), /hunter2/)
 })

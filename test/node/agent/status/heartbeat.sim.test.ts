@@ -40,7 +40,7 @@ for (const at of [0, 1, 2]) {
         workers.some(
           ({ process }) =>
             process!.clock.monotonicMs() - process!.agent!.lastAckedSentAtMs! >
-            0.6 * deadlines(6).fenceMs,
+            0.6 * deadlines(6).fenceMsMin,
         )
       t.notOk(await cluster.runUntil(isNear, 15_000))
       t.equal((await eventMessages(cluster, 'machine.lost')).length, 1)

@@ -1,8 +1,9 @@
 /**
- * The heartbeats of a machine, which also report the states of its units. An agent that restarts announces a planned
+ * The heartbeats of a machine. An agent that restarts announces a planned
  * silence: a pause in its heartbeats during which the machine is not declared lost.
  */
 import t from 'tap'
+import { isActive } from '../../../../src/base/units/run.ts'
 import type { UnitStateRecord } from '../../../../src/core/records/schemas/unit.ts'
 import { Reports } from '../../../../src/node/agent/status/reports.ts'
 import { assertPresent } from '../../../../src/base/assert.ts'
@@ -13,6 +14,7 @@ import {
   HeartbeatLoop,
   type HeartbeatLoopOptions,
 } from '../../../../src/node/agent/status/heartbeat.ts'
+import { sleep } from '../../../../src/ports/clock.ts'
 import { SeededRandom } from '../../../support/random.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { runningState, runs } from '../../../support/unit-state.ts'
@@ -24,28 +26,29 @@ const targets = ids.map((machine) => ({ machine }))
 /** Runs only the loop, with five voters. By default it is that of a worker, whose order of the voters is `ids`. */
 function startLoop(options: Partial<HeartbeatLoopOptions> = {}, known = targets) {
   const time = new SimulatedTime(new SeededRandom(1))
-  const voters = { term: 1, withLeader: ids }
-  const sent: { to: MachineId; hasReports: boolean }[] = []
+  const clock = new SimulatedClock(time, new SeededRandom(1))
+  const voters = { term: 1, withLeader: ids, delayMs: 0 }
+  const sent: { to: MachineId }[] = []
   const loop = new HeartbeatLoop({
     machineId: machineId('a'.repeat(24) + '0'.repeat(8)),
     processId: 'run',
-    clock: new SimulatedClock(time, new SeededRandom(1)),
+    clock,
     log: silentLog,
     metrics: ignoredMetrics,
-    reports: new Reports(),
     machines: { readyCount: 6 },
     conditions: () => undefined,
     bootId: async () => 'boot',
     memberId: () => 0,
-    isGuarding: () => false,
+    onAnswered: () => undefined,
     onRegister: () => undefined,
     onDuplicateIdentity: () => undefined,
     onNewLeader: () => undefined,
     onAcknowledged: () => undefined,
     transport: {
       targets: () => known,
-      send: async ({ machine: to }, { reports }) => {
-        sent.push({ to, hasReports: reports.length > 0 })
+      send: async ({ machine: to }) => {
+        sent.push({ to })
+        if (voters.delayMs > 0) await sleep(clock, voters.delayMs)
         if (!voters.withLeader.includes(to)) throw new JangadaError('JGD_NOT_LEADER', 'no leader')
         return { term: voters.term, verdict: 'ok' }
       },
@@ -93,31 +96,25 @@ t.test('a short election makes a worker connect to no further voter', async (t) 
   t.same(await receiversIn(20_000), ids.slice(0, 2))
 })
 
-t.test('only a machine whose units are about to be fenced sends more heartbeats', async (t) => {
-  for (const isGuarding of [true, false]) {
-    const { voters, sentIn } = startLoop({ isGuarding: () => isGuarding })
-    await sentIn(1100)
-    voters.withLeader = []
-    await sentIn(1300)
-    t.equal((await sentIn(500)).length, isGuarding ? 8 * 5 : 2 * 2)
-    await sentIn(500)
-    t.equal((await sentIn(500)).length, 2 * 2, 'after the deadline')
+t.test('slower answers cause neither more heartbeats nor gaps', async (t) => {
+  for (const delayMs of [10, 300, 800, 1200, 3500]) {
+    const { voters, sentIn } = startLoop()
+    voters.delayMs = delayMs
+    await sentIn(10_100)
+    const receivers = (await sentIn(30_000)).map(({ to }) => to)
+    t.equal(receivers.filter((to) => to === ids[0]).length, 120, `${delayMs} ms`)
+    t.ok(receivers.length <= 123, `${receivers.length} with those to the spare`)
   }
 })
 
-t.test('the machines of a large cluster take turns to report to a new leader', async (t) => {
-  const seconds: number[] = []
-  for (const id of ids) {
-    const reports = new Reports()
-    reports.set(runningState('web.service', id), 0)
-    const { voters, sentIn } = startLoop({ machineId: id, reports, machines: { readyCount: 1000 } })
-    await sentIn(11_000)
-    voters.term = 2
-    for (let second = 0; second < 11; second += 1)
-      if ((await sentIn(1000)).some(({ hasReports }) => hasReports)) seconds.push(second)
+t.test('learners get heartbeats only while no voter answers', async (t) => {
+  const known = targets.map((each, at) => ({ ...each, isLearner: at < 2 }))
+  for (const options of [{}, { machineId: ids[1]! }]) {
+    const { voters, receiversIn } = startLoop(options, known)
+    t.notOk((await receiversIn(30_000)).some((id) => ids.indexOf(id) < 2))
+    voters.withLeader = ids.slice(0, 1)
+    t.ok((await receiversIn(3000)).includes(ids[0]!))
   }
-  t.equal(seconds.length, ids.length)
-  t.ok(new Set(seconds).size >= 3, String(seconds))
 })
 
 t.test('the first heartbeat does not wait for the engine or the store', async (t) => {
@@ -146,38 +143,6 @@ t.test('if a voter does not answer, the agent sends its heartbeats to another vo
   const last = fixture.heartbeats.slice(-2).map(({ to }) => to)
   t.notOk(last.includes(usualVoter as never))
   t.ok(last.includes(ownId))
-})
-
-t.test('unit states are reported until they are acknowledged', async (t) => {
-  const fixture = new AgentFixture()
-  fixture.respondToHeartbeat = () =>
-    Promise.reject(new JangadaError('JGD_NOT_LEADER', 'there is no leader'))
-  fixture.place('web.service', sleepUnitLines)
-  fixture.agent.start()
-  await fixture.untilState('web.service', 'active/running')
-  await fixture.time.runFor(1_000)
-  const [report] = fixture.heartbeats.at(-1)?.heartbeat.reports ?? []
-  t.match(report, { kind: 'state', state: { unit: 'web.service', run: runs.running } })
-  let term = 1
-  fixture.respondToHeartbeat = () => Promise.resolve({ term, verdict: 'ok' })
-  await fixture.time.runFor(600)
-  t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
-
-  term = 2
-  const countBeforeNewLeader = fixture.heartbeats.length
-  await fixture.time.runFor(1_000)
-  const sent = fixture.heartbeats
-    .slice(countBeforeNewLeader)
-    .filter(({ heartbeat }) => heartbeat.reports.length > 0)
-  t.ok(sent.length > 0, 'a new leader gets all states')
-  t.same(fixture.heartbeats.at(-1)?.heartbeat.reports, [])
-
-  const countAfterReports = fixture.heartbeats.length
-  await fixture.time.runFor(11_000)
-  const repeated = fixture.heartbeats
-    .slice(countAfterReports)
-    .filter(({ heartbeat }) => heartbeat.reports.length > 0)
-  t.ok(repeated.length > 0 && repeated.length <= 4, 'all states are repeated every ten seconds')
 })
 
 t.test('an agent sends no heartbeat after it has announced its stop', async (t) => {
@@ -217,13 +182,13 @@ t.test(
     const fixture = new AgentFixture()
     fixture.respondToHeartbeat = () => new Promise(() => undefined)
     fixture.agent.start()
-    await fixture.time.runFor(5_000)
+    await fixture.time.runFor(15_000)
     const before = fixture.heartbeats.length
     await fixture.time.runFor(2_000)
     t.equal(
       fixture.heartbeats.length,
       before,
-      'each voter has four unanswered heartbeats, and gets no more',
+      'each voter has 16 unanswered heartbeats, and gets no more',
     )
     await fixture.time.runUntilSettled(fixture.agent.stop({ silentForMs: 15_000 }), 5_000)
     const lastHeartbeats = fixture.heartbeats.slice(before)
@@ -294,9 +259,7 @@ t.test(
     await fixture.untilState('web.service', 'active/running')
     const sinceMs = fixture.time.nowMs
     await fixture.until('it is reported', () =>
-      fixture.heartbeats.some(
-        ({ heartbeat, atMs }) => atMs >= sinceMs && heartbeat.reports.length > 0,
-      ),
+      fixture.reports.some((report) => report.kind === 'state' && isActive(report.state)),
     )
     // The agent waits 20 ms for more changes, to send them together.
     t.ok(fixture.time.nowMs - sinceMs <= 21)
@@ -385,9 +348,7 @@ t.test('unit states left in the store by a previous agent are reported as gone',
   fixture.store.put(keyspace.states.put(state, ownId, 'old.service'))
   fixture.agent.start()
   await fixture.until('it is reported', () =>
-    fixture.heartbeats.some(({ heartbeat }) =>
-      heartbeat.reports.some((report) => report.kind === 'gone' && report.unit === 'old.service'),
-    ),
+    fixture.reports.some((report) => report.kind === 'gone' && report.unit === 'old.service'),
   )
   t.same(fixture.agent.unitStates(), [])
 })

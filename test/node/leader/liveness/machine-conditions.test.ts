@@ -44,7 +44,6 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
     memberId: 1,
     silentForMs: 0,
     position: { run: 'r', sequence: 1 },
-    reports: [],
     conditions: [engineNotReady],
   }
   const relayed: RelayedHeartbeat = { machine: ids.n1, ageMs: 0, heartbeat }
@@ -86,7 +85,6 @@ t.test('the message of a condition may change while the condition lasts', async 
       bootId: 'boot',
       memberId: 1,
       silentForMs: 0,
-      reports: [],
     }
     for (let beats = 0; beats < 1000 && recorded()?.message !== message; beats += 1) {
       conditions.receive({
@@ -114,7 +112,6 @@ t.test('a machine that reports new conditions all the time does not fill the sto
     bootId: 'boot',
     memberId: 1,
     silentForMs: 0,
-    reports: [],
   }
   const heartbeats = 300
   for (let beat = 0; beat < heartbeats; beat += 1) {

@@ -5,7 +5,7 @@ import type { RecordKind } from '../../../../src/core/records/record.ts'
 import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
-import type { UnitReport } from '../../../../src/node/replica/heartbeat-messages.ts'
+import type { UnitReport } from '../../../../src/node/replica/report-messages.ts'
 import { runs } from '../../../support/unit-state.ts'
 import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 
@@ -64,7 +64,7 @@ t.test('the capacity of a unit stays reserved until its container is gone', asyn
 t.test('a failure of a unit with Fencing=stop counts once, even if reported again', async (t) => {
   const { read, place, report } = await startLeader()
   const failures = async () => (await read(crashes, 'alone.service'))?.failures.length
-  place('alone.service', { needs, fence: { graceMs: 0 } })
+  place('alone.service', { needs, fence: { timeoutMs: 2000, graceMs: 0 } })
   await report('alone.service')
   t.equal(await failures(), 1)
   const record = await read(placements, ids.n1, 'alone.service')

@@ -85,3 +85,17 @@ t.test('fencing does not count if it was added after the owner was cut off', asy
   await cluster.runFor(1000)
   await t.rejects(begin(cluster, failover), /may still write/)
 })
+
+t.test('a failover does not wait for the fence of an owner that is said to be off', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, `${copies}\nFencing=stop\nFencingTimeout=1h`)
+  const [standby] = await untilCopied(cluster)
+  owner.losePower()
+  await untilLost(cluster, owner)
+  const { loss } = await untilPhase(
+    cluster,
+    await begin(cluster, { ...failover, isOwnerOff: true }),
+  )
+  t.ok(loss !== undefined && loss.lossMs < 20_000)
+  t.equal((await untilWritten(cluster)).name, standby?.name)
+})
