@@ -40,6 +40,8 @@ export interface LivenessView {
   readonly readyCount: number
   /** When `areManyLate` last held. */
   readonly manyLateAtMs?: number
+  /** See `SiteStart`. */
+  readonly lastArrivalMs?: number
   readonly deadlines: Deadlines
 }
 
@@ -65,6 +67,20 @@ export const areManyLate = (late: readonly MachineLiveness[], readyCount: number
   late.filter((each) => !each.isProbeUnanswered).length >
   Math.max(20, massLossThreshold(readyCount))
 
+/** Follows the start of a site after a power cut: many machines from which no voter has heard arrive one by one. */
+export class SiteStart {
+  /** When the last of them arrived. `-Infinity` if this leader has seen no such start. */
+  lastArrivalMs = -Infinity
+  #awaitedCount = 0
+
+  update(late: readonly MachineLiveness[], readyCount: number, nowMs: number): void {
+    const unheard = late.filter(({ lastHeartbeatMs }) => lastHeartbeatMs === undefined)
+    if (unheard.length < this.#awaitedCount) this.lastArrivalMs = nowMs
+    if (this.#awaitedCount > 0 || areManyLate(unheard, readyCount))
+      this.#awaitedCount = unheard.length
+  }
+}
+
 /**
  * A voter whose table is missing may have heard from the machine until the election. So silence before the election
  * counts only if the machine answers no probe, and had been silent for at most twice `lostMs`: after a longer silence,
@@ -85,12 +101,13 @@ export function silenceStartMs(
  * times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and gets a longer
  * limit. Without the longer limit, reconnections and moved units would slow the machine down even more, and it would be
  * lost again and again. While `areManyLate` holds, and for `hungMs` afterwards, all such machines get the longest limit.
+ * While a site starts, that limit counts from the last arrival.
  *
  * If more than `massLossThreshold` machines exceed their limit within `lostMs` of the election, the decision on all of
  * them is postponed until that time has passed.
  */
 export function decideLost(view: LivenessView): LivenessDecision {
-  const { nowMs, electedMs, manyLateAtMs = -Infinity } = view
+  const { nowMs, electedMs, manyLateAtMs = -Infinity, lastArrivalMs = -Infinity } = view
   const { lostMs, hungMs } = view.deadlines
   assert(nowMs >= electedMs, 'the time is not before the election')
   const due: MachineId[] = []
@@ -111,7 +128,10 @@ export function decideLost(view: LivenessView): LivenessDecision {
       hungLimitFactorMax * hungMs,
     )
     const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutResponseMs : limitWithResponseMs
-    const lostAtMs = Math.max(silentSinceMs + silenceLimitMs, machine.silentUntilMs)
+    const siteStartedMs = machine.isProbeUnanswered
+      ? 0
+      : lastArrivalMs + hungLimitFactorMax * hungMs
+    const lostAtMs = Math.max(silentSinceMs + silenceLimitMs, machine.silentUntilMs, siteStartedMs)
     if (lostAtMs <= nowMs) due.push(machine.id)
     else checkAt(lostAtMs)
   }

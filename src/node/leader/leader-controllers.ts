@@ -172,10 +172,10 @@ export class LeaderControllers {
       leaderTerm,
       onReports: (machine, all) => {
         const reports = all.filter((report) => states.concernsMachine(report, machine))
-        states.receive(machine, reports)
         crashLoops.receive(machine, reports)
         endedUnits.receive(machine, reports)
         this.imageHolders.receive(machine, reports, context.clock.monotonicMs())
+        return states.receive(machine, reports)
       },
       onHeartbeat: (heartbeat) => {
         conditions.receive(heartbeat)

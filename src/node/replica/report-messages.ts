@@ -54,7 +54,7 @@ export function acceptReports(reports: readonly unknown[]): UnitReport[] {
   return accepted
 }
 
-/** The term of the leader that has taken the batch. It may die before it has stored it. */
+/** The term of the leader that has stored the batch. */
 export interface ReportReceipt {
   readonly term: number
 }

@@ -19,7 +19,7 @@ import {
 const inFlightPerMachineMax = 8
 const warningsPerSecond = 1 / 10
 
-export type LeaderReportHandler = (machine: MachineId, batch: ReportBatch) => ReportReceipt
+export type LeaderReportHandler = (machine: MachineId, batch: ReportBatch) => Promise<ReportReceipt>
 
 export interface ReportRelayOptions {
   readonly forwarder: Pick<Forwarder, 'callLeader'>

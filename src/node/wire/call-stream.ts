@@ -46,6 +46,8 @@ export interface CallStreamOptions {
   readonly unusedMsMax?: number
   /** Multiplies `idleTimeoutMs` and the time between pings. */
   readonly timeScale?: (() => number) | undefined
+  /** Called before the stream is closed for the silence of its peer. */
+  readonly onSilence?: () => void
   readonly onClose?: (cause: Error | undefined) => void
 }
 
@@ -476,7 +478,9 @@ export class CallStream implements Calls {
       if (isResting) this.#stalledMs = silentMs
       if (!isIdle) this.#usedAtMs = nowMs
       const isUnused = isIdle && nowMs - this.#usedAtMs >= this.#unusedMsMax
-      if (silentMs - this.#stalledMs > this.#options.idleTimeoutMs * scale || isUnused) {
+      const isSilent = silentMs - this.#stalledMs > this.#options.idleTimeoutMs * scale
+      if (isSilent) this.#options.onSilence?.()
+      if (isSilent || isUnused) {
         this.#stream.close()
         return
       }

@@ -23,6 +23,7 @@ import { firstToConnect } from './first-to-connect.ts'
 import type { Handlers } from './handlers.ts'
 import { acceptHello, type HandshakeResult, type HandshakeRules, offerHello } from './handshake.ts'
 import { type Hello, wireFormat } from './hello.ts'
+import { SlowPeers } from './slow-peers.ts'
 
 /** A call stream is closed when its peer has been silent for this long. The limit depends on the kind of stream. */
 const idleTimeoutsMs = {
@@ -95,6 +96,7 @@ export class PeerConnections {
   /** Attempts that failed within `attemptEveryMs` of their start. At most one per machine. */
   readonly #recentFailures = new Map<string, RecentFailure>()
   readonly #connectTimeouts = new ConnectTimeouts()
+  readonly #slowPeers = new SlowPeers()
   #listener: StreamListener | undefined
   #closed = false
 
@@ -258,6 +260,11 @@ export class PeerConnections {
     return this.#connect(machine, purpose, to)
   }
 
+  async #checkWhetherSlow(machine: string): Promise<void> {
+    if (await this.probeKernel(machine))
+      this.#slowPeers.add(machine, this.#options.clock.monotonicMs())
+  }
+
   #storeCallStream(machine: string, connecting: Promise<HandshakeResult>): Promise<CallStream> {
     const forget = (): void => {
       if (this.#callStreams.get(machine) === opening) this.#callStreams.delete(machine)
@@ -268,7 +275,9 @@ export class PeerConnections {
       clock,
       idleTimeoutMs: idleTimeoutsMs.opened,
       unusedMsMax,
-      timeScale: this.#options.timeScale,
+      timeScale: () =>
+        (this.#options.timeScale?.() ?? 1) * this.#slowPeers.factorOf(machine, clock.monotonicMs()),
+      onSilence: () => void this.#checkWhetherSlow(machine),
       onClose: forget,
     }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs

@@ -4,8 +4,9 @@ import { deadlines, fencingWaitMs } from '../../../src/core/liveness/deadlines.t
 import {
   areManyLate,
   decideLost,
-  type MachineLiveness,
   type LivenessView,
+  type MachineLiveness,
+  SiteStart,
 } from '../../../src/core/liveness/decide.ts'
 
 const id = (n: number) => machineId(n.toString(16).padStart(32, '0'))
@@ -167,3 +168,36 @@ t.test('when many machines are late, only those that answer no probe are lost so
   t.same([lostAt(13_999, 10_000), lostAt(14_000, 10_000)], [1, 42], 'the rest gets time to return')
   t.same([lostAt(59_999, 59_999), lostAt(60_000, 60_000)], [1, 42], 'the limit is a minute')
 })
+
+t.test(
+  'no machine is lost while a site starts, but one that stays off is lost a minute later',
+  async (t) => {
+    const start = new SiteStart()
+    const late = Array.from({ length: 300 }, (_, at) => ({
+      id: machineId(String(at).padStart(32, '0')),
+      lastHeartbeatMs: undefined,
+      silentUntilMs: 0,
+      isProbeUnanswered: false,
+      pauseMs: 0,
+      agentSilenceMs: 0,
+    }))
+    const lostAt = (nowMs: number): number => {
+      start.update(late, 300, nowMs)
+      const { lastArrivalMs } = start
+      return decide({
+        nowMs,
+        electedMs: 0,
+        deadlines: deadlines(300),
+        machines: late,
+        readyCount: 300,
+        lastArrivalMs,
+      }).lost.length
+    }
+    let lostCount = lostAt(0)
+    for (let second = 1; second < 300; second += 1) {
+      late.pop()
+      lostCount += lostAt(second * 1000)
+    }
+    t.same([lostCount, lostAt(358_000), lostAt(359_000)], [0, 0, 1])
+  },
+)

@@ -94,7 +94,7 @@ export const user = (
   image: 'postgres',
   isTransient: false,
   ...changes,
-  rules: { ...defaultPlacementRules, fencing: 'stop', ...rules },
+  rules: { ...defaultPlacementRules, fencing: 'stop', fencingTimeoutMs: 2000, ...rules },
 })
 
 /** A report with a copy of this age. */

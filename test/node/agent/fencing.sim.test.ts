@@ -5,7 +5,6 @@
  * `Fencing=stop`.
  */
 import t from 'tap'
-import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import { machines, units } from '../../../src/core/records/keyspace.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
@@ -178,7 +177,10 @@ t.test(
     cluster.network.partition([original.host], otherHosts(cluster, original))
     const isOverdue = (): boolean => {
       const { clock, agent } = original.process!
-      return clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >= deadlines(1).fenceMsMin
+      return (
+        clock.monotonicMs() - (agent?.lastAckedSentAtMs ?? 0) >=
+        readLabels(originalContainer!.labels)!.fence!.timeoutMs
+      )
     }
     t.ok(await cluster.runUntil(isOverdue, timeoutMs))
     cluster.network.healAll()

@@ -1,6 +1,6 @@
 /**
  * Sends the agent's heartbeat every `agentHeartbeatMs` (`core/liveness/deadlines.ts`) to one voter. A second one, the *spare*,
- * gets it too while the first is late, and always if the first is on this machine. The next voter replaces a spare that
+ * takes over while the first is late, and always gets it too if the first is on this machine. The next voter replaces a spare that
  * acknowledges nothing, whether it is dead or has lost the leader.
  * Their rate does not depend on how long the answers take, and they carry no unit states (`report-loop.ts`).
  * The first heartbeat is sent as soon as the agent starts. It does not wait
@@ -197,7 +197,10 @@ export class HeartbeatLoop {
     this.#spare = spare.machine
     this.#spareUsedMs = nowMs
     this.#spareSilentSinceMs = Math.min(this.#spareSilentSinceMs, nowMs)
-    return [first, spare]
+    // Another heartbeat would only queue behind those that the first voter has not answered.
+    const isFirstStuck =
+      isFirstLate && first.machine !== machineId && this.#unanswered.has(first.machine)
+    return isFirstStuck ? [spare] : [first, spare]
   }
 
   /** Sends one heartbeat to each target. Resolves with true when all of them received it. */

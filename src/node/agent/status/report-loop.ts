@@ -65,12 +65,13 @@ export class ReportLoop {
     this.#task.request()
   }
 
-  /** The previous leader may not have stored what it has acknowledged, so a new one gets all reports. */
+  /** Some controllers act on reports, and not on the stored states. So a new leader gets them all. */
   #followTerm(term: number): void {
     if (term <= this.#term) return
     const { reports, clock, machineId, machines } = this.#options
-    const turn = this.#term === 0 ? 0 : fnv1a(machineId) % Math.max(1, machines.readyCount)
-    reports.resendAllAfter(turn * resendMsPerMachine, clock.monotonicMs(), machines.readyCount)
+    const turn = fnv1a(machineId) % Math.max(1, machines.readyCount)
+    if (this.#term > 0)
+      reports.resendAllAfter(turn * resendMsPerMachine, clock.monotonicMs(), machines.readyCount)
     this.#term = term
     this.#failures = 0
     this.#retryAtMs = -Infinity

@@ -1,7 +1,6 @@
 /**
  * Selects the reports about this machine's units that the leader still needs: those that changed since the
- * last acknowledged batch. All reports are sent again to each new leader, because a leader may acknowledge a report and die
- * before it writes the report to the store. They are also repeated, so that a controller may drop them.
+ * last acknowledged batch. All reports are sent again to a new leader. They are also repeated, so that a controller may drop them.
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { isActive } from '../../../base/units/run.ts'
@@ -14,7 +13,7 @@ import {
 } from '../../replica/report-messages.ts'
 
 const resendEveryMs = 10_000
-/** Most units are active, and the leader retries the writes of their states itself. So a large cluster repeats those less often. */
+/** Most units are active, and no controller waits for their reports. So a large cluster repeats those less often. */
 const resendActiveEveryMs = (machines: number): number =>
   Math.min(Math.max(resendEveryMs, machines * 200), 300_000)
 /** How long the agent keeps reporting a unit as gone before it forgets the unit. */
@@ -44,6 +43,8 @@ export class Reports {
   #version = 0
   #resendAtMs = -Infinity
   #resendAllAtMs = -Infinity
+  /** When the last repetition for a new leader was or is due. */
+  #electionResendMs = -Infinity
 
   /**
    * Returns true when there is a new state to send. A unit's states are held back for `holdMs`, counted from when its
@@ -104,9 +105,12 @@ export class Reports {
     }
   }
 
+  /** For a new leader. Frequent elections are a sign of overload, so they share one repetition. */
   resendAllAfter(delayMs: number, nowMs: number, machines: number): void {
-    this.#resendAllAtMs = nowMs + delayMs
-    if (delayMs === 0) this.#resend(nowMs, machines)
+    if (this.#electionResendMs > nowMs) return
+    this.#electionResendMs = Math.max(nowMs + delayMs, this.#electionResendMs + resendEveryMs)
+    this.#resendAllAtMs = this.#electionResendMs
+    if (this.#resendAllAtMs <= nowMs) this.#resend(nowMs, machines)
   }
 
   #resend(nowMs: number, machines: number): void {

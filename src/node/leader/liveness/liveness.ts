@@ -14,6 +14,7 @@ import {
   decideLost,
   type MachineLiveness,
   silenceStartMs,
+  SiteStart,
 } from '../../../core/liveness/decide.ts'
 import type { BootIdentities } from '../../../core/liveness/boot-identities.ts'
 import {
@@ -85,7 +86,7 @@ export interface LivenessOptions {
    */
   readonly onDuplicateIdentity: (machine: MachineId, from: string | undefined) => void
   readonly connections: PeerConnections
-  readonly onReports: (machine: MachineId, reports: readonly UnitReport[]) => void
+  readonly onReports: (machine: MachineId, reports: readonly UnitReport[]) => Promise<void>
   /** Called with the heartbeats of each machine, in the order in which they were sent. */
   readonly onHeartbeat: (heartbeat: RelayedHeartbeat) => void
 }
@@ -114,6 +115,7 @@ export class LivenessController {
   readonly #stallWatch: StallWatch
   readonly #silentAgentRecorder: SilentAgentRecorder
   readonly #probes: KernelProbes
+  readonly #siteStart = new SiteStart()
   #hasTables = false
   #manyLateAtMs = -Infinity
   /**
@@ -184,18 +186,15 @@ export class LivenessController {
     }
   }
 
-  /**
-   * Needs no quorum: the agent repeats all reports when it hears of a later term. Throws JGD_IDENTITY_IN_USE for a copy of
-   * the machine.
-   */
-  readonly handleReports: LeaderReportHandler = (machine, { position, bootId, reports }) => {
+  /** Rejects like `UnitStates.receive`, and with JGD_IDENTITY_IN_USE for a copy of the machine. */
+  readonly handleReports: LeaderReportHandler = async (machine, { position, bootId, reports }) => {
     const { bootIdentities, leaderTerm, onReports } = this.#options
     if (bootIdentities.isDuplicate(machine, bootId))
       throw new JangadaError('JGD_IDENTITY_IN_USE', 'another machine runs with this identity')
     // A later batch has the same reports or newer ones: see `Reports`.
     if (!isEarlier(position, this.#lastBatches.get(machine))) {
       setNewest(this.#lastBatches, machine, position, trackedMachinesMax)
-      onReports(machine, reports)
+      await onReports(machine, reports)
     }
     return { term: leaderTerm.term }
   }
@@ -341,12 +340,14 @@ export class LivenessController {
     const candidates = ready.filter(isLate).map((id) => this.#livenessOf(id))
     this.#probes.probe(new Set(candidates.map(({ id }) => id)))
     if (areManyLate(candidates, ready.length)) this.#manyLateAtMs = nowMs
+    this.#siteStart.update(candidates, ready.length, nowMs)
     const decision = decideLost({
       nowMs,
       electedMs: leaderTerm.electedMs,
       deadlines: limits,
       machines: candidates,
       manyLateAtMs: this.#manyLateAtMs,
+      lastArrivalMs: this.#siteStart.lastArrivalMs,
       readyCount: ready.length,
     })
     if (decision.postponed.length > 0) {

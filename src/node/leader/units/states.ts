@@ -5,11 +5,12 @@
  * cluster at rest writes nothing.
  */
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
-import { describeError } from '../../../base/errors.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { leavingUnits, placements, states } from '../../../core/records/keyspace.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
+import { notLeaderError } from '../../replica/errors.ts'
 import type { UnitReport } from '../../replica/report-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
@@ -17,9 +18,7 @@ import { Runner } from '../runner.ts'
 const batchEveryMs = 50
 /** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
 const batchBytesMax = 1_048_576
-/**
- * The maximum number of waiting reports. Agents repeat all reports, so any excess can be dropped.
- */
+/** While this many reports wait, further ones are refused. */
 const maxWaiting = 100_000
 
 /** The new value of a key. Undefined deletes the key. */
@@ -32,6 +31,11 @@ export class UnitStates {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #waiting = new Map<string, Report>()
+  /** The callers of `receive` whose reports are not all stored yet. */
+  readonly #callers = new Set<{
+    readonly keys: readonly string[]
+    readonly stored: PromiseWithResolvers<void>
+  }>()
   readonly #runner: Runner
   #isScheduled = false
   /** The keys of the batch that is being written. */
@@ -43,6 +47,7 @@ export class UnitStates {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#write() })
+    leaderTerm.signal.addEventListener('abort', () => this.#rejectCallers(notLeaderError()))
   }
 
   /**
@@ -61,21 +66,44 @@ export class UnitStates {
     return this.#waiting.has(key) || this.#writing?.has(key) || this.#stored(key) !== undefined
   }
 
-  /** Each report must have passed `concernsMachine`. */
-  receive(machine: MachineId, reports: readonly UnitReport[]): void {
+  /**
+   * Each report must have passed `concernsMachine`. Resolves when all are stored, so that agents report no faster than the
+   * leader writes. Rejects with JGD_OVERLOADED, if a write fails, or if the term ends.
+   */
+  async receive(machine: MachineId, reports: readonly UnitReport[]): Promise<void> {
+    if (reports.length === 0) return
+    if (this.#waiting.size >= maxWaiting)
+      throw new JangadaError('JGD_OVERLOADED', 'too many unit states are waiting')
+    const caller = { keys: [] as string[], stored: Promise.withResolvers<void>() }
     for (const report of reports) {
       const unit = unitOf(report)
       const key = states.key(machine, unit)
-      if (this.#waiting.size >= maxWaiting && !this.#waiting.has(key)) continue
+      caller.keys.push(key)
       if (report.kind === 'gone') {
         // Nothing of the unit is left on the machine, so the capacity that it held is free.
         const leavingKey = leavingUnits.key(machine, unit)
+        caller.keys.push(leavingKey)
         this.#waiting.set(leavingKey, { key: leavingKey, value: undefined })
       }
       const value = report.kind === 'gone' ? undefined : states.encode({ ...report.state, machine })
       this.#waiting.set(key, { key, value })
     }
+    this.#callers.add(caller)
     this.#schedule()
+    return caller.stored.promise
+  }
+
+  #resolveCallers(): void {
+    for (const caller of this.#callers) {
+      if (caller.keys.some((key) => this.#waiting.has(key))) continue
+      this.#callers.delete(caller)
+      caller.stored.resolve()
+    }
+  }
+
+  #rejectCallers(error: unknown): void {
+    for (const { stored } of this.#callers) stored.reject(error)
+    this.#callers.clear()
   }
 
   #schedule(): void {
@@ -94,10 +122,10 @@ export class UnitStates {
       if (then.length > 0) {
         await this.#context.store.transact({ compare: [], then, otherwise: [], term })
       }
+      this.#resolveCallers()
     } catch (error) {
-      for (const each of changes)
-        if (!this.#waiting.has(each.key)) this.#waiting.set(each.key, each)
-      // The next leader gets every state again, because agents repeat all reports when the term changes.
+      // The agents repeat these reports.
+      this.#rejectCallers(error)
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
     }
     // A small batch that wrote nothing causes no pause. It was cheap, and must not delay the next change.

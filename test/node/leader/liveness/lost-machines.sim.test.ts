@@ -3,8 +3,10 @@
  * connection attempt, which the kernel answers even if the agent is stalled.
  */
 import t from 'tap'
+import { upgrades } from '../../../../src/core/records/keyspace.ts'
+import { trialMs } from '../../../../src/node/upgrade/trial.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
-import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
+import { startCluster, eventMessages, write } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
   machinesRunning,
@@ -141,3 +143,25 @@ t.test(
     t.equal((await eventMessages(cluster, 'machine.lost')).length, 2)
   },
 )
+
+t.test('a node that exits in its turn of an upgrade gets the time of its trial', async (t) => {
+  const { cluster, target, lostEvents } = await startSettledCluster()
+  const release = { sha256: 'a'.repeat(64), version: '1', featureLevel: 1 }
+  const upgrade = {
+    v: 1,
+    from: release,
+    to: release,
+    state: 'paused',
+    reason: '',
+    attempt: 1,
+    machine: target.id,
+    source: target.id,
+    startedMs: 0,
+  } as const
+  await write(cluster, upgrades.put({ ...upgrade, absent: [], intervalMs: 0 }, 'current'))
+  target.crash()
+  await cluster.runFor(trialMs + 5000)
+  t.equal(await lostEvents(), '')
+  await cluster.runFor(20_000)
+  t.match(await lostEvents(), target.name)
+})

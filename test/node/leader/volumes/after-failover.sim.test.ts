@@ -55,7 +55,9 @@ t.test('a unit that joins the volumes of two machines stops no failover and no m
   const other = cluster.machines.findLast((each) => each !== first && each !== standby)!
   await startUnit(cluster, 'files.service', writerFile(`MachineID=${other.id}`, ['files']))
   await untilWritten(cluster, 'files')
-  const both = unitFile('Fencing=stop', { flags: '-v data:/data -v files:/files' })
+  const both = unitFile('Fencing=stop\nFencingTimeout=2s', {
+    flags: '-v data:/data -v files:/files',
+  })
   await startUnit(cluster, 'dump.service', both)
   await cluster.runFor(2000)
   t.equal(other.engine.starts, 1, 'the other volume is left alone')

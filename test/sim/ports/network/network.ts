@@ -103,6 +103,8 @@ export class SimulatedNetwork {
   readonly random: SeededRandom
   /** The number of packets or Raft messages with each of these faults. */
   readonly counts = { lost: 0, repeated: 0, overtaken: 0 }
+  /** What each host has written to its streams, and how many it has tried to open. */
+  readonly sent = new Map<string, { bytes: number; connections: number }>()
   readonly defaultQuality: PathQuality
   readonly #hosts = new Map<string, NetworkHost>()
   readonly #healListeners = new Set<() => void>()
@@ -197,6 +199,12 @@ export class SimulatedNetwork {
   /** Switches a host off. From now on no packet reaches or leaves it. */
   powerOff(name: string): void {
     this.#host(name).hasPower = false
+  }
+
+  sentBy(host: string): { bytes: number; connections: number } {
+    const sent = this.sent.get(host) ?? { bytes: 0, connections: 0 }
+    this.sent.set(host, sent)
+    return sent
   }
 
   powerOn(name: string): void {

@@ -148,6 +148,7 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   connect(to: StreamAddress, options: ConnectOptions): Promise<Stream> {
+    this.#network.sentBy(this.host).connections += 1
     const attempts = this.#endpoints.attemptsWithoutInterface.get(this.host)
     if (attempts !== undefined) {
       this.#endpoints.attemptsWithoutInterface.set(this.host, attempts + 1)
@@ -431,6 +432,7 @@ class StreamEnd implements Stream {
 
   write(bytes: Uint8Array): void {
     if (this.#state !== 'open') return
+    this.#network.sentBy(this.#host).bytes += bytes.length
     this.#pipe?.send({ kind: 'data', bytes })
     if (this.bufferedBytes > 0) this.#mustReportDrain = true
   }
