@@ -38,6 +38,9 @@ const catchUpMs = 500
 const catchUpStepMs = 10
 /** Longer than any election. A member that has not heard from a leader for this long is cut off. */
 const leaderSilentMs = 2000
+/** The same for a member that has just stalled. It is probably overloaded, and moving its watches would add to that. */
+const leaderSilentAfterStallMs = 10_000
+const stallMsMin = 250
 const leaderCheckMs = 1000
 /**
  * How often a worker may write records other than events. The burst is large because a machine writes one
@@ -237,9 +240,12 @@ class ServedWatches {
   }
 
   #checkLater(): void {
+    const dueMs = this.#clock.monotonicMs() + leaderCheckMs
     this.#timer = this.#clock.after(leaderCheckMs, () => {
       this.#checkLater()
-      if (this.#store.member.staleForMs >= leaderSilentMs) for (const end of this.#ends) end()
+      const hasStalled = this.#clock.monotonicMs() - dueMs >= stallMsMin
+      const limitMs = hasStalled ? leaderSilentAfterStallMs : leaderSilentMs
+      if (this.#store.member.staleForMs >= limitMs) for (const end of this.#ends) end()
     })
   }
 }
