@@ -384,9 +384,10 @@ const image = ready.container.Image
 
 
   /** With `AutoRemove=true`, the client has left if an earlier run was interrupted, and nobody else would remove the unit. */
-  async #waitForClient({ action, spec, signal }: Attempt): Promise<Attachment> {
+  async #waitForClient({ action, spec, timeout, signal }: Attempt): Promise<Attachment> {
     const { attachments, clock } = this.#options
     if (!spec.autoRemoves) return attachments.waitForClient(action, signal)
+    timeout.pause()
     const expiry = new AbortController()
     const timer = clock.after(clientWaitMsMax, () => expiry.abort())
     try {
