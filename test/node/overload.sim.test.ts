@@ -41,9 +41,6 @@ for (const stallMs of [300, 1200, 2700]) {
       bytes <= usual[at]!.bytes,
       `stalls of ${stallMs} ms: ${bytes} of ${usual[at]!.bytes} bytes`,
     )
-    t.ok(
-      connections <= usual[at]!.connections,
-      `${connections} of ${usual[at]!.connections} connections`,
-    )
+    t.ok(connections <= 3, `${connections} new connections: a spare may need one to each voter`)
   }
 }

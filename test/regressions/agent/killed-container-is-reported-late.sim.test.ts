@@ -42,18 +42,18 @@ t.test('frequent state changes are batched into few log entries', async (t) => {
   // This machine has no agent, so only the test reports its units.
   const reporter = machineId('e'.repeat(32))
   await write(cluster, putLeavingRecord(reporter, 'web.service'))
-  for (let sequence = 1; sequence <= 100; sequence += 1) {
+  for (let sequence = 1; sequence <= 200; sequence += 1) {
     const state = { ...runningState('web.service', reporter), restarts: sequence }
-    void machine.process!.core!.reportRelay.receive(reporter, {
+    void machine.process!.core!.leaderControllers!.handleReports!(reporter, {
       position: { run: 'r', sequence },
       bootId: 'b',
       reports: [{ kind: 'state', state }],
     })
-    await cluster.runFor(10)
+    await cluster.runFor(5)
   }
   await cluster.runFor(200)
   const reading = store.range({ key: states.key(reporter, 'web.service') }, 'local')
   const [item] = (await cluster.time.runUntilSettled(reading, timeoutMs)).items
-  t.equal(states.read(item!)?.value.restarts, 100, 'the last state is stored')
+  t.equal(states.read(item!)?.value.restarts, 200, 'the last state is stored')
   t.ok(item!.version <= 22, `one second of changes took ${item!.version} writes`)
 })

@@ -103,6 +103,8 @@ export class HeartbeatLoop {
   readonly #answeredMs = new Map<MachineId, number>()
   /** The highest term in any response. Responses with a lower term come from deposed leaders. */
   #term = 0
+  /** How long the last answer took. */
+  #roundTripMs = 0
   #bootId: string | undefined
   #lastAckedSentAtMs: number | undefined
   /** Implements the pause between two heartbeats. Undefined until the loop runs. */
@@ -181,7 +183,12 @@ export class HeartbeatLoop {
       all.find(({ machine, isLearner }) => machine === machineId && !isLearner) ?? all[0]
     const others = all.filter(({ machine }) => machine !== first?.machine)
     const nowMs = clock.monotonicMs()
-    const lateMs = 1.5 * deadlines(machines.readyCount).agentHeartbeatMs
+    const { agentHeartbeatMs, hungMs } = deadlines(machines.readyCount)
+    // A slow cluster gets more time, but the spare must still take over before the machine is lost.
+    const lateMs = Math.min(
+      hungMs / 2,
+      Math.max(1.5 * agentHeartbeatMs, agentHeartbeatMs + this.#roundTripMs),
+    )
     const isFirstLate =
       nowMs - ((first && this.#answeredMs.get(first.machine)) ?? -Infinity) > lateMs
     const at = others.findIndex(
@@ -232,7 +239,8 @@ export class HeartbeatLoop {
       this.#handleResponse(machine, await transport.send(target, heartbeat), sentMs)
       if (machine === this.#spare) this.#spareSilentSinceMs = Infinity
       this.#answeredMs.set(machine, clock.monotonicMs())
-      metrics.observe('jangada_heartbeat_duration_seconds', clock.monotonicMs() - sentMs)
+      this.#roundTripMs = clock.monotonicMs() - sentMs
+      metrics.observe('jangada_heartbeat_duration_seconds', this.#roundTripMs)
       return true
     } catch (error) {
       metrics.count('jangada_heartbeat_failures_total')

@@ -124,7 +124,8 @@ export class UnitStates {
       }
       this.#resolveCallers()
     } catch (error) {
-      // The agents repeat these reports.
+      for (const each of changes)
+        if (!this.#waiting.has(each.key)) this.#waiting.set(each.key, each)
       this.#rejectCallers(error)
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
     }
