@@ -134,6 +134,40 @@ function readsSystemdWord({ left, right, discriminant }) {
   return discriminant ? isWord(discriminant) : isWord(left) && typeof right.value === 'string'
 }
 
+/** The names of the functions that begin a watch, a timer or a task, or that wait for one. */
+const workName =
+  /^(?:(?:start|follow|watch|poll|wake)(?:[A-Z]|$)|(?:run|request|after|sleep|listen|attach|then|catch|finally)$)/
+const callsAtOnce = ['map', 'flatMap', 'forEach']
+const calledName = ({ callee }) => callee?.property?.name ?? callee?.name ?? ''
+
+/** `node` and all that is evaluated with it. That excludes the functions that it only defines. */
+function evaluatedNodes(node, visitorKeys) {
+  if (!node) return []
+  if (/Function/.test(node.type) && !callsAtOnce.includes(calledName(node.parent))) return []
+  const children = (visitorKeys[node.type] ?? []).flatMap((key) => node[key])
+  return [node, ...children.flatMap((child) => evaluatedNodes(child, visitorKeys))]
+}
+
+/** Follows the calls of the class's own methods. Any other function is judged by its name. */
+function startsWork(member, { visitorKeys }) {
+  const bodies = new Set([member.kind === 'constructor' ? member.value.body : member.value])
+  for (const body of bodies) {
+    for (const node of evaluatedNodes(body, visitorKeys)) {
+      if (node.operator === 'void') return true
+      if (node.type !== 'CallExpression') continue
+      const name = calledName(node)
+      if (node.callee.object?.type !== 'ThisExpression') {
+        if (workName.test(name)) return true
+        continue
+      }
+      const method = member.parent.body.find(({ key }) => key?.name === name)?.value
+      if (method?.async) return true
+      bodies.add(method?.body)
+    }
+  }
+  return false
+}
+
 export default {
   meta: { name: 'jangada' },
   rules: {
@@ -171,6 +205,11 @@ export default {
       'UnaryExpression',
       'A constructor starts nothing. Give the class a method, such as start().',
       ({ operator, argument }) => operator === 'void' && argument.type === 'NewExpression',
+    ),
+    'no-work-in-constructor': forbid(
+      'MethodDefinition[kind="constructor"], PropertyDefinition',
+      'A constructor or a field begins no watch, timer or task. Do that in start().',
+      startsWork,
     ),
     'no-message-matching': forbid(
       'CallExpression, BinaryExpression, SwitchCase',

@@ -85,7 +85,7 @@ import {
   type RunningImage,
   rebootMachine,
 } from './machine/machine.ts'
-import { pollGatewaysAndNameServers } from './machine/node-network.ts'
+import { nodeNetworks } from './machine/node-network.ts'
 import type { InstalledProgram } from './upgrade/program.ts'
 import { readSavedAddress, readSavedName, openStateDirectory } from './membership.ts'
 import { ownBootLink } from './boot/own-link.ts'
@@ -146,7 +146,7 @@ export class RunningNode {
   #proposedBmc: string | undefined
   #closeStreams: () => void = () => undefined
   /** This machine's default gateway on a link, and its name servers. */
-  readonly #networkOf = pollGatewaysAndNameServers({
+  readonly #networks = nodeNetworks({
     host: this.#host,
     clock: this.#clock,
     signal: this.#stopController.signal,
@@ -182,6 +182,7 @@ export class RunningNode {
   }
 
   async start(): Promise<void> {
+    this.#networks.start()
     const disk = await openStateDirectory(this.#config)
     this.#loadNativeCalls()
     await this.#reservePorts()
@@ -272,7 +273,7 @@ export class RunningNode {
       apiPort: ports.api,
       findLink,
       findOwnLink: this.#isNetbootedWithDisk ? ownBootLink : undefined,
-      networkOf: this.#networkOf,
+      networkOf: this.#networks.of,
       unpack: readTarZstd,
       loadResources: (signal) => loadBootResources(stateDirectory, this.#log, signal),
     }
@@ -540,7 +541,7 @@ export class RunningNode {
       stateDirectory: this.#config.stateDirectory,
       clusterId: this.#identityFiles.clusterId,
       address: () => this.#address,
-      networkOf: this.#networkOf,
+      networkOf: this.#networks.of,
     })
     void maintainDiskBoot(this.#bootSlots, shared)
   }

@@ -9,6 +9,8 @@ import { root } from './source.ts'
 const functionOf = (lines: number): string =>
   `export function f() {\n${'  g()\n'.repeat(lines - 2)}}`
 
+const classWith = (members: string): string => `export class A { ${members}; other() {} }`
+
 type Sample = readonly [folder: string, code: string, rule?: string]
 
 const refused: readonly Sample[] = [
@@ -28,6 +30,13 @@ const refused: readonly Sample[] = [
   ['test', 'f(a ? 1\n: b ? 2 : 3)', 'no-conditional-tree'],
   ['test', 'f({ difference: from && to && { from, to } })', 'no-guarded-object'],
   ['test', 'void new Deliveries()', 'no-void-construction'],
+  ['src/node', classWith('constructor() { followViews(views) }'), 'no-work-in-constructor'],
+  ['src/node', classWith('constructor() { void f() }'), 'no-work-in-constructor'],
+  ['src/node', classWith('a = new Runner().wakeAfter(1)'), 'no-work-in-constructor'],
+  ['src/node', classWith('a = views.map((view) => follow(view))'), 'no-work-in-constructor'],
+  ['src/node', classWith('a = this.#b(); #b() { clock.after(1, f) }'), 'no-work-in-constructor'],
+  ['src/node', classWith('a = this.#b(); async #b() { await f() }'), 'no-work-in-constructor'],
+  ['src/daemon', classWith('a = { b: pollGateways() }'), 'no-work-in-constructor'],
   ['test', 'new Deliveries()', 'no-new'],
   ['test', 'isReady && start()', 'no-unused-expressions'],
   ['test', 'f(() => (stop(), 1))', 'no-sequences'],
@@ -72,6 +81,8 @@ const refused: readonly Sample[] = [
 
 const accepted: readonly Sample[] = [
   ['src/node', functionOf(60)],
+  ['src/node', classWith('a = new View(() => runner.wake()); start() { follow(this.a) }')],
+  ['src/node', classWith('a = this.b(); b() { return c ? this.b() : followedUnits() }')],
   ['src/core', "f(run.reason === 'dependency', message === '', a.message === b.message)"],
   ['src/core', "f(reasons.includes(reason), message.replaceAll('`', ''))"],
   ['src/platform', "f(error.message.includes('no such image'))"],

@@ -20,14 +20,17 @@ export interface NodeNetworkOptions {
   readonly onChange: () => void
 }
 
-/**
- * Polls each interface's gateway and the name servers until `signal` aborts. The returned function gives the latest
- * values, and returns the same object until they change. Until the first poll has finished, the result
- * has neither a gateway nor name servers.
- */
-export function pollGatewaysAndNameServers(
-  options: NodeNetworkOptions,
-): (link: string) => NodeNetwork {
+export interface NodeNetworks {
+  /** Polls each interface's gateway and the name servers until `signal` aborts. */
+  readonly start: () => void
+  /**
+   * Returns the latest values, as the same object until they change. Until the first poll has finished, the result has
+   * neither a gateway nor name servers.
+   */
+  readonly of: (link: string) => NodeNetwork
+}
+
+export function nodeNetworks(options: NodeNetworkOptions): NodeNetworks {
   const { host, clock, signal, onChange } = options
   let gateways: ReadonlyMap<string, string> = new Map()
   let nameServers: readonly string[] = []
@@ -47,8 +50,7 @@ export function pollGatewaysAndNameServers(
       await sleep(clock, readEveryMs, signal)
     }
   }
-  void run()
-  return (link) => {
+  const of = (link: string): NodeNetwork => {
     const known = networks.get(link)
     if (known !== undefined) return known
     const network = {
@@ -58,4 +60,5 @@ export function pollGatewaysAndNameServers(
     networks.set(link, network)
     return network
   }
+  return { start: () => void run(), of }
 }

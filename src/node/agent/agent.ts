@@ -7,6 +7,7 @@
  * state directory (for example which images it pulled for units). Stopping or killing the agent does not affect any
  * container.
  */
+import { once } from '../../base/collections/memoize.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { type UnitName, unitName } from '../../base/ids.ts'
@@ -127,7 +128,7 @@ export class Agent {
   readonly #dataMounts: DataMounts
   readonly #exitsWhileEngineDown: ExitsWhileEngineDown
   readonly #stuckContainers: StuckContainers
-  readonly #hostFacts: Promise<HostFacts>
+  readonly #hostFacts: () => Promise<HostFacts>
   readonly #lastOutputLines: LastOutputLines
   readonly #unitEvents: UnitEvents
   readonly #unitSecrets: UnitSecrets
@@ -154,7 +155,7 @@ export class Agent {
     const containers = countEngineCalls(options.containers, options.metrics)
     this.#options = { ...options, containers, signal: this.#stop.signal }
     const { clock, log, host } = options
-    this.#hostFacts = host.facts()
+    this.#hostFacts = once(() => host.facts())
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
     this.#reportRemovedUnitsTask = new CoalescedTask(() => this.#reportGoneUnits())
     this.#placedUnits = this.#createPlacedUnits()
@@ -233,7 +234,7 @@ export class Agent {
       void this.#registration.rebooted.then(() => this.#reportReboot())
       return true
     })
-    void this.#hostFacts.then(({ bootId }) => {
+    void this.#hostFacts().then(({ bootId }) => {
       this.#actionRunner = this.#createActionRunner(bootId)
       if (!signal.aborted) void this.#engineWatch.run(signal)
       void this.#machineConditions.run(signal)
@@ -490,7 +491,7 @@ export class Agent {
       transport: options.heartbeats,
       reports: this.#reports,
       conditions: () => this.#machineConditions.reported,
-      bootId: async () => (await this.#hostFacts).bootId,
+      bootId: async () => (await this.#hostFacts()).bootId,
       memberId: options.memberId,
       machines: options.machines,
       onRegister: () => this.#registration.request(),

@@ -8,7 +8,8 @@ import { decideBegin, decideEnd, readyVoters, releaseOperations } from '../backu
 import { listRecords } from '../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import { parseCalendar } from '../workloads/schedules/calendar.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from './context.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import { type Controller, type ControllerContext, type LeaderTerm, followViews } from './context.ts'
 import type { MemberClocks } from './member-clocks.ts'
 import { Runner } from './runner.ts'
 
@@ -23,12 +24,12 @@ export interface BackupControllerOptions {
   readonly askForBackupWork: (machine: string) => Promise<unknown>
 }
 
-export function runBackups(
+export function backupController(
   context: ControllerContext,
   leaderTerm: LeaderTerm,
   clocks: Pick<MemberClocks, 'wallMs'>,
   { machineId, askForBackupWork }: BackupControllerOptions,
-): void {
+): Controller {
   const { store, clock } = context
   /** The last time at which a task was running, and the last at which its machine answered or was chosen. */
   let busyMs = -Infinity
@@ -49,10 +50,8 @@ export function runBackups(
     if (other === undefined && !isSilent) return
     answeredMs = clock.monotonicMs()
     const message = `its machine does not answer, or is no voter: ${failure ?? 'none is ready'}`
-    if (other === undefined)
-      return commit(
-        await decideEnd(context, stored, new JangadaError('JGD_BACKUP_TARGET', message)),
-      )
+    const error = new JangadaError('JGD_BACKUP_TARGET', message)
+    if (other === undefined) return commit(await decideEnd(context, stored, error))
     const then = [backupTasks.put({ ...stored.value, machine: other }, 'current')]
     await commit({ compare: [unchanged(stored.key, stored)], then })
   }
@@ -79,8 +78,9 @@ export function runBackups(
 
   const retry = { message: 'cannot run the backups', afterMs: 1000 }
   const runner = new Runner(context, leaderTerm, { pass, retry })
-  watchRecords(context, backupTargets, leaderTerm, runner.wake)
-  watchRecords(context, backupTasks, leaderTerm, runner.wake)
+  const targetView = new RecordView(backupTargets, runner.wake)
+  const taskView = new RecordView(backupTasks, runner.wake)
+  return { start: () => followViews(context, leaderTerm, [targetView, taskView]) }
 }
 
 /** A backup that was missed runs once, however late. */

@@ -31,11 +31,12 @@ import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { openValue, sealValue } from '../secrets/secrets.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
 import {
   assertStillLeading,
   type ControllerContext,
   type LeaderTerm,
-  watchRecords,
+  followViews,
 } from './context.ts'
 import { Runner } from './runner.ts'
 
@@ -75,12 +76,16 @@ export class CertificateController {
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#pass(), retry })
     const { wake } = this.#runner
     this.#views = {
-      settings: watchRecords(context, clusterSettings, leaderTerm, wake),
-      hosts: watchRecords(context, hosts, leaderTerm, wake),
-      certificates: watchRecords(context, certificates, leaderTerm, wake),
-      orders: watchRecords(context, acmeOrders, leaderTerm, wake),
-      attempts: watchRecords(context, acmeAttempts, leaderTerm, wake),
+      settings: new RecordView(clusterSettings, wake),
+      hosts: new RecordView(hosts, wake),
+      certificates: new RecordView(certificates, wake),
+      orders: new RecordView(acmeOrders, wake),
+      attempts: new RecordView(acmeAttempts, wake),
     }
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, Object.values(this.#views))
   }
 
   /** Undefined until all records are read. */

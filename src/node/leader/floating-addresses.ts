@@ -4,15 +4,20 @@ import { floatingAddresses, machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from './context.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import { type Controller, type ControllerContext, type LeaderTerm, followViews } from './context.ts'
 import { Runner } from './runner.ts'
 
-export function moveFloatingAddresses(context: ControllerContext, leaderTerm: LeaderTerm): void {
+export function floatingAddressController(
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+): Controller {
   const { store, clock } = context
   const retry = { message: 'cannot move a floating address', afterMs: 100 }
   const runner = new Runner(context, leaderTerm, { pass, retry })
-  const addressView = watchRecords(context, floatingAddresses, leaderTerm, runner.wake)
-  const machineView = watchRecords(context, machines, leaderTerm, runner.wake)
+  const addressView = new RecordView(floatingAddresses, runner.wake)
+  const machineView = new RecordView(machines, runner.wake)
+  return { start: () => followViews(context, leaderTerm, [addressView, machineView]) }
 
   /** Moves one address. The change of its record, by this write or by a competing one, causes the next pass. */
   async function pass(): Promise<void> {

@@ -12,9 +12,9 @@ import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { CertificateController, type CertificatePorts } from './certificates.ts'
-import type { ControllerContext, LeaderTerm } from './context.ts'
+import type { Controller, ControllerContext, LeaderTerm } from './context.ts'
 import { CrashLoops, type OtherPlacements } from './placement/crash-loops.ts'
-import { moveFloatingAddresses } from './floating-addresses.ts'
+import { floatingAddressController } from './floating-addresses.ts'
 import { Housekeeping } from './housekeeping.ts'
 import { ImageHolders } from './image-holders.ts'
 import { LeaseController } from './leases.ts'
@@ -25,7 +25,7 @@ import { PlacementController } from './placement/placement.ts'
 import type { QuorumReport } from './voters/quorum-report.ts'
 import { Reachability } from './liveness/reachability.ts'
 import { QuotaAlarm } from './quota.ts'
-import { reencryptAfterCaRotations } from './secrets-encryption.ts'
+import { reencryptionController } from './secrets-encryption.ts'
 import { OverlayController } from './overlay/overlay.ts'
 import { RolloutController } from './rollout/rollout.ts'
 import { ClusterModel } from '../cluster-state/cluster-model.ts'
@@ -36,14 +36,13 @@ import { VotersController } from './voters/voters.ts'
 import type { Send } from '../alerts/send.ts'
 import { AlertController } from './alerts/alert-controller.ts'
 import { Deliveries } from './alerts/deliveries.ts'
-import type { AlertSources } from './alerts/facts.ts'
 import type { Autoscaling } from './autoscalers/autoscaling.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import { ProxyController } from './proxy.ts'
 import { VolumeController } from './volumes/controller.ts'
-import { type BackupControllerOptions, runBackups } from './backups.ts'
+import { type BackupControllerOptions, backupController } from './backups.ts'
 
 const barrierRetryMs = 20
 
@@ -147,12 +146,72 @@ export class LeaderControllers {
     this.#placement?.placementsOnOtherMachines(...args) ?? []
 
   async #start(): Promise<void> {
-    const { context, term, upgradeMachine, sendImageRequest } = this.#options
+    const { context, term } = this.#options
     const { signal } = this.#abort
     const electedMs = context.clock.monotonicMs()
     await this.#waitForOwnEntry()
     if (signal.aborted) return
-    const leaderTerm: LeaderTerm = { term, electedMs, signal }
+    const controllers = this.#createControllers({ term, electedMs, signal })
+    for (const controller of controllers) controller.start()
+    context.log.info('leading', { term })
+  }
+
+  /** In the order of their start. Those that a failover needs come first. */
+  #createControllers(leaderTerm: LeaderTerm): readonly Controller[] {
+    const options = { ...this.#options, leaderTerm }
+    const { context, autoscaling, jobs, resolveImage } = options
+    const clocks = new MemberClocks({ ...options, clock: context.clock }, leaderTerm.electedMs)
+    const { conditions, endedUnits, liveness } = this.#createLiveness(leaderTerm, clocks)
+    const leases = new LeaseController(context, leaderTerm)
+    const { placement, power, volumes } = this.#createPlacement(leaderTerm, liveness)
+    const voters = new VotersController({
+      ...options,
+      reportedMember: (machine) => liveness.reportedMember(machine),
+      forgetReportedMember: (machine) => liveness.forgetReportedMember(machine),
+    })
+    const quorum = (): QuorumReport => voters.quorum()
+    const model = new ClusterModel()
+    const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
+    const certificates = new CertificateController(
+      { ...context, ...options.certificates },
+      leaderTerm,
+    )
+    this.#liveness = liveness
+    this.#leases = leases
+    this.#placement = placement
+    this.#voters = voters
+    return [
+      conditions,
+      endedUnits,
+      liveness,
+      leases,
+      placement,
+      power,
+      volumes,
+      voters,
+      new UpgradeController({ ...options, quorum, askBmc: options.power.askBmc }),
+      floatingAddressController(context, leaderTerm),
+      new OverlayController(context, leaderTerm, model),
+      rollout,
+      new ProxyController(context, leaderTerm, model),
+      { start: () => void model.follow({ ...context, signal: leaderTerm.signal }) },
+      autoscaling.createController(context, leaderTerm),
+      new Deliveries(context, leaderTerm, options.send),
+      certificates,
+      new AlertController(context, leaderTerm, { placement, quorum, certificates }),
+      jobs.createController({ ...context, imageChecks: rollout.imageChecks }, leaderTerm, clocks),
+      new ScheduleController(context, leaderTerm, clocks),
+      backupController(context, leaderTerm, clocks, options),
+      new Housekeeping(context, leaderTerm),
+      new QuotaAlarm(context, leaderTerm),
+      reencryptionController(context, leaderTerm, options.encryptSecretsAgain),
+      new Reachability(options),
+    ]
+  }
+
+  /** The liveness controller, and those to which it passes heartbeats and reports. */
+  #createLiveness(leaderTerm: LeaderTerm, clocks: MemberClocks) {
+    const { context } = this.#options
     const states = new UnitStates(context, leaderTerm)
     const crashLoops = new CrashLoops(context, leaderTerm, this.#otherPlacements)
     const conditions = new MachineConditions(context, leaderTerm)
@@ -160,7 +219,6 @@ export class LeaderControllers {
       otherPlacements: this.#otherPlacements,
       retry: (state) => crashLoops.retry(state),
     })
-    const clocks = new MemberClocks({ ...this.#options, clock: context.clock }, electedMs)
     const liveness = new LivenessController({
       ...this.#options,
       leaderTerm,
@@ -176,59 +234,22 @@ export class LeaderControllers {
         clocks.receive(heartbeat)
       },
     })
-    liveness.start()
-    this.#liveness = liveness
-    this.#leases = new LeaseController(context, leaderTerm)
-    this.#leases.start()
-    const msUntilFenced = liveness.msUntilFenced.bind(liveness)
-    const placement = new PlacementController(context, leaderTerm, msUntilFenced)
-    this.#placement = placement
-    const { jobs, power } = this.#options
-    const { afterPlan } = new PowerController({ ...power, context, leaderTerm, placement, jobs })
-    const volumes = new VolumeController(context, leaderTerm, placement.records)
-    placement.start([afterPlan, volumes.wake], (...args) => jobs.mayMove(...args))
-    const voters = new VotersController({
-      ...this.#options,
-      leaderTerm,
-      reportedMember: (machine) => liveness.reportedMember(machine),
-      forgetReportedMember: (machine) => liveness.forgetReportedMember(machine),
-    })
-    this.#voters = voters
-    voters.start()
-    const quorum = (): QuorumReport => voters.quorum()
-    const calls = { upgradeMachine, sendImageRequest, askBmc: power.askBmc }
-    new UpgradeController({ context, leaderTerm, quorum, ...calls }).start()
-    this.#startOthers(leaderTerm, clocks, { placement, quorum })
-    context.log.info('leading', { term })
+    return { conditions, endedUnits, liveness }
   }
 
-  /** Starts the controllers that no other controller calls. */
-  #startOthers(
-    leaderTerm: LeaderTerm,
-    clocks: MemberClocks,
-    sources: Omit<AlertSources, 'certificates'>,
-  ): void {
-    const { context, autoscaling, jobs, send, connections, peerPort, resolveImage } = this.#options
-    moveFloatingAddresses(context, leaderTerm)
-    const model = new ClusterModel()
-    new OverlayController(context, leaderTerm, model).start()
-    const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
-    rollout.start()
-    new ProxyController(context, leaderTerm, model).start()
-    void model.follow({ ...context, signal: leaderTerm.signal })
-    autoscaling.lead(context, leaderTerm)
-    new Deliveries(context, leaderTerm, send).start()
-    const certificates = new CertificateController(
-      { ...context, ...this.#options.certificates },
-      leaderTerm,
-    )
-    new AlertController(context, leaderTerm, { ...sources, certificates }).start()
-    jobs.lead({ ...context, imageChecks: rollout.imageChecks }, leaderTerm, clocks)
-    new ScheduleController(context, leaderTerm, clocks).start()
-    runBackups(context, leaderTerm, clocks, this.#options)
-    new Housekeeping(context, leaderTerm).start()
-    new QuotaAlarm(context, leaderTerm).start()
-    reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)
-    new Reachability({ context, leaderTerm, connections, peerPort }).start()
+  /** The placement controller, and those that read its records after each plan. */
+  #createPlacement(leaderTerm: LeaderTerm, liveness: LivenessController) {
+    const { context, jobs, power: calls } = this.#options
+    const msUntilFenced = liveness.msUntilFenced.bind(liveness)
+    const placement = new PlacementController(context, leaderTerm, msUntilFenced, {
+      mayMoveInstance: (...args) => jobs.mayMove(...args),
+      afterPlan: () => {
+        power.afterPlan()
+        volumes.wake()
+      },
+    })
+    const power = new PowerController({ ...calls, context, leaderTerm, placement, jobs })
+    const volumes = new VolumeController(context, leaderTerm, placement.records)
+    return { placement, power, volumes }
   }
 }

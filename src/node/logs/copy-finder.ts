@@ -20,8 +20,7 @@ interface HeldCopy extends CopyEntry {
 }
 
 export class CopyFinder {
-  /** Resolves when each member has answered or failed. */
-  readonly done: Promise<void>
+  #done = Promise.resolve()
   readonly #logs: LogAccess
   readonly #clock: Clock
   /**
@@ -30,14 +29,22 @@ export class CopyFinder {
    */
   readonly #found = new Map<string, { copies: HeldCopy[]; first: PromiseWithResolvers<void> }>()
 
-  /** Starts asking the members for their lists of copies. `onListed` gets the response of each member. */
-  constructor(
-    { logs, clock }: { readonly logs: LogAccess; readonly clock: Clock },
-    units: readonly string[],
-    onListed: (entries: readonly CopyEntry[]) => void = () => undefined,
-  ) {
+  constructor({ logs, clock }: { readonly logs: LogAccess; readonly clock: Clock }) {
     this.#logs = logs
     this.#clock = clock
+  }
+
+  /** After `start`, resolves when each member has answered or failed. */
+  get done(): Promise<void> {
+    return this.#done
+  }
+
+  /** Starts asking the members for their lists of copies. `onListed` gets the response of each member. */
+  start(
+    units: readonly string[],
+    onListed: (entries: readonly CopyEntry[]) => void = () => undefined,
+  ): void {
+    const logs = this.#logs
     const ask = async (holder: string): Promise<void> => {
       const entries = (await logs.listCopies(holder, units).catch(ignoreJangadaError)) ?? []
       for (const entry of entries) {
@@ -47,7 +54,7 @@ export class CopyFinder {
       }
       onListed(entries)
     }
-    this.done = Promise.all(logs.holders().map(ask)).then(() => undefined)
+    this.#done = Promise.all(logs.holders().map(ask)).then(() => undefined)
   }
 
   /** Reads the unit's wanted runs on `machine`, oldest run first. Uses the newest copy of each run. */

@@ -241,7 +241,8 @@ class LogReader {
       const source = await this.#addSource(byName.get(unit), machine)
       if (source !== undefined) await this.#readBacklog(source, finder, isGuess)
     }
-    const finder = new CopyFinder(this.#context, [...byName.keys()], (entries) => {
+    const finder = new CopyFinder(this.#context)
+    finder.start([...byName.keys()], (entries) => {
       for (const { unit, machine } of entries) read(readEarlier(unit, machine))
     })
     for (const source of placed) read(this.#readBacklog(source, finder))

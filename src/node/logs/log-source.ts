@@ -280,7 +280,8 @@ export class LogSource {
   async #continueFromCopies(emit: Emit): Promise<void> {
     const { unit, machine } = this
     this.#hasReadCopies = true
-    const finder = new CopyFinder(this.#context, [unit])
+    const finder = new CopyFinder(this.#context)
+    finder.start([unit])
     for (const { run, lines } of await finder.read(machine.id, unit, (copy) =>
       this.#runs.has(copy.run),
     )) {

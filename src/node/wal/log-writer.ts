@@ -69,9 +69,9 @@ export class LogWriter {
   #fullSegments: FullSegment[]
   /**
    * The next segment, created early so that appends do not wait for it when the current one is
-   * full.
+   * full. Undefined before `start`.
    */
-  #spare: Promise<Segment>
+  #spare: Promise<Segment> | undefined
   /**
    * Requests that wait to be written, in order. Raft bounds them by its limits for entries in
    * flight and uncommitted entries.
@@ -106,11 +106,11 @@ export class LogWriter {
     this.#acceptedLast = state.last
     this.#encodedLast = state.last
     this.#encodedHardState = state.hardState
-    this.#spare = this.#prepareSpare()
   }
 
   /** Resolves when the next segment exists. Rejects with the failure of the writer. */
-  async ready(): Promise<void> {
+  async start(): Promise<void> {
+    this.#spare = this.#prepareSpare()
     await this.#spare.catch(() => undefined)
     if (this.#failure !== undefined) throw this.#failure
   }
@@ -268,6 +268,7 @@ export class LogWriter {
    * because a sealed segment without a successor counts as damage.
    */
   async #rotate(): Promise<void> {
+    assert(this.#spare !== undefined, 'the writer has started')
     const next = await this.#spare
     const sealed = this.#current
     const writer = beginFrame(1)
@@ -322,7 +323,7 @@ export class LogWriter {
     this.#closed = true
     await this.#running
     const closing = [this.#spare, this.#current].map(async (segment) =>
-      (await segment).file.close(),
+      (await segment)?.file.close(),
     )
     // After a failure, closing the files is best effort.
     if (this.#failure === undefined) await Promise.all(closing)

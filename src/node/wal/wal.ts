@@ -159,7 +159,7 @@ export class Wal {
       const wal = new Wal(identity, writer, snapshots)
       const { snapshot, hardState, isReset } = combined
       try {
-        await writer.ready()
+        await writer.start()
         if (isReset) await writer.append({ entries: [], snapshot, hardState })
       } catch (error) {
         await writer.close().catch(() => undefined)

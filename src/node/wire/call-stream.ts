@@ -106,7 +106,14 @@ export class CallStream implements Calls {
   /** Set by `closeAfterResponses`. From then on, nothing that the peer sends is read. */
   #lastResponsesTimer: Timer | undefined
 
-  constructor(handshake: HandshakeResult, options: CallStreamOptions) {
+  /** Takes over the stream of the handshake: reads its frames, and watches it for silence. */
+  static start(handshake: HandshakeResult, options: CallStreamOptions): CallStream {
+    const calls = new CallStream(handshake.stream, options)
+    calls.#start(handshake)
+    return calls
+  }
+
+  private constructor(stream: Stream, options: CallStreamOptions) {
     const { clock, side = 'opened', unusedMsMax = Infinity } = options
     this.#options = options
     this.#side = side
@@ -116,7 +123,10 @@ export class CallStream implements Calls {
     this.#receivedAtMs = clock.monotonicMs()
     this.#sentAtMs = this.#receivedAtMs
     this.#usedAtMs = this.#receivedAtMs
-    this.#stream = handshake.stream
+    this.#stream = stream
+  }
+
+  #start(handshake: HandshakeResult): void {
     this.#scheduleCheck()
     handshake.attach({
       onData: (bytes) => this.#receive(bytes),

@@ -175,7 +175,7 @@ export class PeerConnections {
     const { handlers, clock } = this.#options
     try {
       const handshake = await this.#connect(machine, 'calls', 0)
-      return new CallStream(handshake, { handlers, clock, idleTimeoutMs })
+      return CallStream.start(handshake, { handlers, clock, idleTimeoutMs })
     } catch (error) {
       throw unreachableError(this.#addressText(machine), error)
     }
@@ -273,7 +273,7 @@ export class PeerConnections {
     }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs
     const opening = connecting.then(
-      (handshake) => new CallStream(handshake, options),
+      (handshake) => CallStream.start(handshake, options),
       (cause: unknown) => {
         forget()
         const error = unreachableError(this.#addressText(machine), cause)
@@ -446,7 +446,7 @@ export class PeerConnections {
     }
     const { stream } = handshake
     const { handlers, clock, onPeerEnded } = this.#options
-    const calls = new CallStream(handshake, {
+    const calls = CallStream.start(handshake, {
       handlers,
       clock,
       idleTimeoutMs: idleTimeoutsMs.accepted,

@@ -394,10 +394,10 @@ for (const side of ['opened', 'accepted'] as const)
       const attach = (given: StreamHandlers): void => {
         handlers = given
       }
-      const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
-        typeof CallStream
+      const handshake = { stream, hello: {}, attach } as unknown as Parameters<
+        typeof CallStream.start
       >[0]
-      const calls = new CallStream(handshake, {
+      const calls = CallStream.start(handshake, {
         handlers: handlersOf([]),
         clock,
         idleTimeoutMs: 1200,

@@ -54,12 +54,9 @@ t.test(
     const leaderTerm = new AbortController()
     t.teardown(() => leaderTerm.abort())
     const { signal } = leaderTerm
-    new PlacementController(
-      context,
-      { term: term(1), electedMs: 0, signal },
-      () => 0,
-      checkerWithBug,
-    ).start()
+    new PlacementController(context, { term: term(1), electedMs: 0, signal }, () => 0, {
+      violations: checkerWithBug,
+    }).start()
     const placedKeys = async (): Promise<string> =>
       (await store.range(placements.range, 'local')).items.map(({ key }) => key).join()
     const untilPlaced = async (name: string): Promise<void> => {

@@ -54,6 +54,7 @@ export class ClusterSocket {
     const stop = new AbortController()
     const signal = AbortSignal.any([stop.signal, this.#options.signal])
     const socket = new UnitSocket({ ...this.#options, unit, networks, signal })
+    socket.start()
     this.#served.set(unit, { socket, networks, stop })
   }
 

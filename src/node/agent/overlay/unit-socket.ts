@@ -43,8 +43,8 @@ export interface UnitSocketOptions {
 export class UnitSocket {
   readonly #options: UnitSocketOptions
   readonly #task = new CoalescedTask(() => this.#update())
-  /** Undefined during the first call of `#update`, which `watch` makes. */
-  readonly #networks: ReturnType<LocalNetworks['watch']> | undefined
+  /** Undefined before `start`, and during the first call of `#update`, which `watch` makes. */
+  #networks: ReturnType<LocalNetworks['watch']> | undefined
   /** The last description that has been read of each member, by `subjectOf`. */
   #described = new Map<string, Stored<DescriptionRecord>>()
   /** Undefined until the descriptions of all members have been read once. */
@@ -52,10 +52,13 @@ export class UnitSocket {
   readonly #subscribers = new Map<(event: unknown) => void, Predicate<ClusterEvent>>()
   #isListening = false
 
-  /** Serves until the signal aborts. */
   constructor(options: UnitSocketOptions) {
     this.#options = options
-    const { localNetworks, networks, machines, signal } = options
+  }
+
+  /** Serves until the signal aborts. */
+  start(): void {
+    const { localNetworks, networks, machines, signal } = this.#options
     const onChange = (): void => this.#task.request()
     this.#networks = localNetworks.watch([...networks], onChange, signal)
     machines.listeners.add(onChange)

@@ -118,7 +118,6 @@ export interface StartsOptions extends ContainerContext {
 export type StartAction = Extract<Action, { kind: 'start' }>
 export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
 
-
 /** Twice the time for which `compose run` waits for a node that restarts. */
 const clientWaitMsMax = 120_000
 
@@ -251,6 +250,7 @@ export class Starts {
     const giveUp = (): void => abort.abort()
     signal.addEventListener('abort', giveUp, { once: true })
     const timeout = new StartTimeout(clock, spec.timeoutStartMs ?? Infinity, giveUp)
+    timeout.resume()
     let ready = undefined as ReadyContainer | undefined
     const onReady = (resolved: ReadyContainer): void => {
       ready = resolved
@@ -366,8 +366,8 @@ export class Starts {
    */
   async #startAttached(ready: CompleteContainer, attempt: Attempt): Promise<void> {
     const { containers } = this.#options
-const { signal, report } = attempt
-const image = ready.container.Image
+    const { signal, report } = attempt
+    const image = ready.container.Image
     const isMissing = (await rejectOnAbort(containers.imageId(image), signal)) === undefined
     if (isMissing && ready.pullPolicy !== 'never') await this.#fetchMissing(image, attempt)
     report({ state: 'starting', step: 'client' }, '')
@@ -382,7 +382,6 @@ const image = ready.container.Image
     }
   }
 
-
   /** With `AutoRemove=true`, the client has left if an earlier run was interrupted, and nobody else would remove the unit. */
   async #waitForClient({ action, spec, signal }: Attempt): Promise<Attachment> {
     const { attachments, clock } = this.#options
@@ -393,7 +392,10 @@ const image = ready.container.Image
       return await attachments.waitForClient(action, AbortSignal.any([signal, expiry.signal]))
     } catch (error) {
       if (!expiry.signal.aborted) throw error
-      throw new Error('its client has left, so its command may have run only in part, or not at all', { cause: error })
+      throw new Error(
+        'its client has left, so its command may have run only in part, or not at all',
+        { cause: error },
+      )
     } finally {
       timer.cancel()
     }

@@ -18,14 +18,13 @@ export class StartTimeout {
   #runningSinceMs: number | undefined
   #timer: Timer | undefined
 
-  /** The timer starts immediately. `onTimeout` is called at most once, and never after `end`. */
+  /** The timer is paused at first. `onTimeout` is called at most once, and never after `end`. */
   constructor(clock: Clock, limitMs: number, onTimeout: () => void) {
     assert(limitMs > 0, 'the time limit is positive')
     this.#clock = clock
     this.#limitMs = limitMs
     this.#remainingMs = limitMs
     this.#onTimeout = onTimeout
-    this.resume()
   }
 
   /** The remaining time in milliseconds; 0 when the time is up. */

@@ -1,4 +1,5 @@
 /** Watches the devices of this machine, so that the machine's record lists them for the scheduler. */
+import { once } from '../../../base/collections/memoize.ts'
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
@@ -28,7 +29,7 @@ export interface MachineDevicesOptions {
 export class MachineDevices {
   readonly #options: MachineDevicesOptions
   /** The agent waits for this before it registers. Otherwise the machine would at first be offered every unit. */
-  readonly firstRead: Promise<void>
+  readonly firstRead = once(() => this.#read())
   /**
    * The result of the last successful read. `devices` is absent before the first successful read, and if the list is
    * too long. The whole field is undefined if the system does not list its devices.
@@ -37,7 +38,6 @@ export class MachineDevices {
 
   constructor(options: MachineDevicesOptions) {
     this.#options = options
-    this.firstRead = this.#read()
   }
 
   /** Undefined if the devices are unknown or too many. With a truncated list, the other devices would seem absent. */
@@ -50,7 +50,7 @@ export class MachineDevices {
     const { clock, onChange } = this.#options
     const changes = new TokenBucket(changesPerSecond, changesBurst, clock.monotonicMs())
     let hasChanged = false
-    await this.firstRead
+    await this.firstRead()
     while (this.#lastRead !== undefined) {
       await sleep(clock, untilTickMs(clock, checkEveryMs), signal)
       if (signal.aborted) return

@@ -14,7 +14,7 @@ const readmissionCheckMs = 5000
 
 type RegistrationOptions = AgentOptions &
   RetryContext & {
-    readonly hostFacts: Promise<HostFacts>
+    readonly hostFacts: () => Promise<HostFacts>
     readonly machineDevices: Pick<MachineDevices, 'firstRead' | 'reported'>
     /** Undefined until the agent has connected to the engine. */
     readonly engineInfo: () => EngineInfo | undefined
@@ -27,28 +27,28 @@ export class Registration {
   readonly #options: RegistrationOptions
   readonly #task = new CoalescedTask(() => this.#registerUntilDone())
   #hasLeft = false
-readonly #rebooted = Promise.withResolvers<void>()
+  readonly #rebooted = Promise.withResolvers<void>()
 
   constructor(options: RegistrationOptions) {
     this.#options = options
   }
 
   /** Resolves if the machine's record turns out to be from an earlier boot. */
-get rebooted(): Promise<void> {
-return this.#rebooted.promise
-}
+  get rebooted(): Promise<void> {
+    return this.#rebooted.promise
+  }
 
-/** Registers the machine with its current facts, in the background. */
+  /** Registers the machine with its current facts, in the background. */
   request(): void {
     this.#task.request()
   }
 
   #registerUntilDone(): Promise<void> {
     return retryUntilDone(this.#options, 'cannot register this machine yet', async () => {
-      const host = await this.#options.hostFacts
-      await this.#options.machineDevices.firstRead
+      const host = await this.#options.hostFacts()
+      await this.#options.machineDevices.firstRead()
       const outcome = await register(this.#options, (admission, previous) => {
-if (previous !== undefined && previous.bootId !== host.bootId) this.#rebooted.resolve()
+        if (previous !== undefined && previous.bootId !== host.bootId) this.#rebooted.resolve()
         const admitted = admission?.admittedHardware ?? admission
         const hasLeft = admitted && hasLeftBoard(admitted, host)
         return { ...this.#machineFacts(host), ...(hasLeft && { hasLeftBoard: true }) }

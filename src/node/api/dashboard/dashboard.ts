@@ -207,10 +207,11 @@ export class Dashboard {
     const stop = new AbortController()
     const signal = AbortSignal.any([stop.signal, this.#stopSignal])
     const overviews = new Map<string, Overview>()
-    const live = new LiveCluster(this.#context, signal, () => {
+    const live = new LiveCluster(this.#context, () => {
       overviews.clear()
       this.#refresh('change')
     })
+    live.start(signal)
     this.#watchState = { live, overviews, member: undefined }
     void this.#tickWhileUsed(this.#watchState, signal).finally(() => stop.abort())
     return this.#watchState

@@ -22,15 +22,15 @@ export class LiveCluster {
   readonly #update = new CoalescedTask(() => this.#applyChanges())
   readonly #machines = this.#track(keyspace.machines)
   readonly volumes = this.#track(keyspace.volumes)
-  readonly #members = this.#follow(keyspace.members)
-  readonly #events = this.#follow(keyspace.events)
-  readonly settings = this.#follow(keyspace.clusterSettings)
-  readonly alerts = this.#follow(keyspace.alerts)
-  readonly alertTimers = this.#follow(keyspace.alertTimers)
-  readonly silences = this.#follow(keyspace.silences)
-  readonly addresses = this.#follow(keyspace.floatingAddresses)
-  readonly admissions = this.#follow(keyspace.admissions)
-  readonly jobs = this.#follow(keyspace.jobs)
+  readonly #members = this.#view(keyspace.members)
+  readonly #events = this.#view(keyspace.events)
+  readonly settings = this.#view(keyspace.clusterSettings)
+  readonly alerts = this.#view(keyspace.alerts)
+  readonly alertTimers = this.#view(keyspace.alertTimers)
+  readonly silences = this.#view(keyspace.silences)
+  readonly addresses = this.#view(keyspace.floatingAddresses)
+  readonly admissions = this.#view(keyspace.admissions)
+  readonly jobs = this.#view(keyspace.jobs)
   /**
    * Job statuses and histories change many times a second, so they trigger no refresh. Like job instances, they reach
    * the pages with the dashboard's next periodic refresh.
@@ -48,6 +48,7 @@ export class LiveCluster {
   /** True if a record that belongs to no unit has changed since the last call of `onChange`. */
   #hasSharedChanged = true
 
+  readonly #context: Pick<ApiContext, 'store' | 'clock' | 'log'>
   readonly #slices: TimeSlices
   readonly #onChange: () => void
   #shared: SharedRecords | undefined
@@ -55,16 +56,18 @@ export class LiveCluster {
   #progress: LiveCluster['progress'] = 'nothing'
 
   /**
-   * Watches the records until `signal` aborts. `onChange` is called after a change, once the units' table rows are up
-   * to date. It is not called for changes that affect only job progress or job instances.
+   * `onChange` is called after a change, once the units' table rows are up to date. It is not called for
+   * changes that affect only job progress or job instances.
    */
-  constructor(
-    { store, clock, log }: Pick<ApiContext, 'store' | 'clock' | 'log'>,
-    signal: AbortSignal,
-    onChange: () => void,
-  ) {
-    this.#slices = new TimeSlices(clock)
+  constructor(context: Pick<ApiContext, 'store' | 'clock' | 'log'>, onChange: () => void) {
+    this.#context = context
+    this.#slices = new TimeSlices(context.clock)
     this.#onChange = onChange
+  }
+
+  /** Watches the records until `signal` aborts. */
+  start(signal: AbortSignal): void {
+    const { store, clock, log } = this.#context
     const reader = { ...timeSlicedReader({ store, clock }), watch: store.watch.bind(store) }
     const options = { store: reader, clock, log, signal }
     const listed = this.#views.map(
@@ -74,7 +77,7 @@ export class LiveCluster {
     // The model comes last, because it takes the longest, and most pages can be shown without it.
     void Promise.all(listed).then(() => {
       this.#progress = 'all-but-units'
-      onChange()
+      this.#onChange()
       void this.model.follow(options)
     })
   }
@@ -127,7 +130,7 @@ export class LiveCluster {
     return this.#add(new ChangeTrackingView(kind, () => this.#sharedChanged()))
   }
 
-  #follow<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
+  #view<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {
     return this.#add(new RecordView(kind, () => this.#sharedChanged()))
   }
 

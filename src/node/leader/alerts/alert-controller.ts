@@ -72,7 +72,10 @@ export class AlertController {
 
   async #evaluateAll(): Promise<void> {
     const { signal } = this.#leaderTerm
-    this.#facts ??= new FactSource(this.#context, this.#leaderTerm, this.#sources)
+    if (this.#facts === undefined) {
+      this.#facts = new FactSource(this.#context, this.#leaderTerm, this.#sources)
+      this.#facts.start()
+    }
     const facts = this.#facts.read()
     if (facts === undefined) return
     // A write that fails must not hold up the others.

@@ -19,7 +19,7 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
-import { type ControllerContext, type LeaderTerm, followView } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import type { Send } from '../../alerts/send.ts'
 
@@ -86,8 +86,7 @@ export class Deliveries {
 
   /** Runs until the term ends. */
   start(): void {
-    followView(this.#context, this.#receivers, this.#leaderTerm)
-    followView(this.#context, this.#notifications, this.#leaderTerm)
+    followViews(this.#context, this.#leaderTerm, [this.#receivers, this.#notifications])
   }
 
   #onChange(): void {

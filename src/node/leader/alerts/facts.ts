@@ -29,7 +29,8 @@ import { defaults } from '../../../core/records/settings.ts'
 import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import { targetKeyOf } from '../../backups/tasks.ts'
@@ -51,31 +52,37 @@ export interface AlertSources {
 
 export class FactSource {
   readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
   readonly #sources: AlertSources
   readonly #views
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, leader: AlertSources) {
     this.#context = context
+    this.#leaderTerm = leaderTerm
     this.#sources = leader
     this.#views = {
-      services: watchRecords(context, services, leaderTerm, ignoreChange),
-      serviceStatuses: watchRecords(context, serviceStatuses, leaderTerm, ignoreChange),
-      volumes: watchRecords(context, volumes, leaderTerm, ignoreChange),
-      sets: watchRecords(context, volumeSets, leaderTerm, ignoreChange),
-      operations: watchRecords(context, volumeOperations, leaderTerm, ignoreChange),
-      reports: watchRecords(context, volumeStores, leaderTerm, ignoreChange),
-      members: watchRecords(context, members, leaderTerm, ignoreChange),
-      users: watchRecords(context, users, leaderTerm, ignoreChange),
-      subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
-      addresses: watchRecords(context, floatingAddresses, leaderTerm, ignoreChange),
-      backupTargets: watchRecords(context, backupTargets, leaderTerm, ignoreChange),
-      jobs: watchRecords(context, jobs, leaderTerm, ignoreChange),
-      jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
-      schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
-      scheduleStatuses: watchRecords(context, scheduleStatuses, leaderTerm, ignoreChange),
-      settings: watchRecords(context, clusterSettings, leaderTerm, ignoreChange),
-      quota: watchRecords(context, quotaAlarm, leaderTerm, ignoreChange),
+      services: new RecordView(services, ignoreChange),
+      serviceStatuses: new RecordView(serviceStatuses, ignoreChange),
+      volumes: new RecordView(volumes, ignoreChange),
+      sets: new RecordView(volumeSets, ignoreChange),
+      operations: new RecordView(volumeOperations, ignoreChange),
+      reports: new RecordView(volumeStores, ignoreChange),
+      members: new RecordView(members, ignoreChange),
+      users: new RecordView(users, ignoreChange),
+      subnets: new RecordView(subnets, ignoreChange),
+      addresses: new RecordView(floatingAddresses, ignoreChange),
+      backupTargets: new RecordView(backupTargets, ignoreChange),
+      jobs: new RecordView(jobs, ignoreChange),
+      jobStatuses: new RecordView(jobStatuses, ignoreChange),
+      schedules: new RecordView(schedules, ignoreChange),
+      scheduleStatuses: new RecordView(scheduleStatuses, ignoreChange),
+      settings: new RecordView(clusterSettings, ignoreChange),
+      quota: new RecordView(quotaAlarm, ignoreChange),
     }
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, Object.values(this.#views))
   }
 
   /** Undefined until all records are read, because incomplete facts would wrongly resolve alerts. */

@@ -1,4 +1,4 @@
-/** Runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
+/** The controller runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
@@ -7,7 +7,13 @@ import type { Crypto } from '../../../ports/crypto.ts'
 import type { UrlReader } from '../../../ports/network/url-reader.ts'
 import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 import { handle, type Handler } from '../../wire/handlers.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import {
+  type Controller,
+  type ControllerContext,
+  type LeaderTerm,
+  followViews,
+} from '../context.ts'
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { urlRowName } from '../../metrics/url-values.ts'
 import type { Forwarder } from '../../wire/forwarder.ts'
@@ -53,8 +59,8 @@ export class Autoscaling implements LeaderAutoscalers {
     this.#options = options
   }
 
-  /** Runs a loop for each autoscaler until the term ends. Without autoscalers, no timer runs. */
-  lead(context: ControllerContext, leaderTerm: LeaderTerm): void {
+  /** The controller runs a loop for each autoscaler until the term ends. Without autoscalers, no timer runs. */
+  createController(context: ControllerContext, leaderTerm: LeaderTerm): Controller {
     const loops = new Map<string, RunningLoop>()
     this.#leading = { signal: leaderTerm.signal, loops }
     const sources: LoopSources = {
@@ -62,7 +68,7 @@ export class Autoscaling implements LeaderAutoscalers {
       history: this.#options.metricsHistory,
       readUrl: (autoscaler, signal) => this.#reads.run(() => this.#readSealed(autoscaler, signal)),
     }
-    const view = watchRecords(context, autoscalers, leaderTerm, () => {
+    const view = new RecordView(autoscalers, () => {
       for (const [name, { modRevision, stop }] of loops) {
         if (view.get(name)?.modRevision === modRevision) continue
         stop.abort()
@@ -77,6 +83,7 @@ export class Autoscaling implements LeaderAutoscalers {
         loop.start()
       }
     })
+    return { start: () => followViews(context, leaderTerm, [view]) }
   }
 
   handlers(): readonly Handler[] {

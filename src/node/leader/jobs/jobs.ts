@@ -15,7 +15,7 @@ import type { JobReports } from '../../agent/job-instances.ts'
 import { defineCall, noRequest, noResponse } from '../../wire/calls.ts'
 import { handle, type Handler } from '../../wire/handlers.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
-import type { ControllerContext, LeaderTerm } from '../context.ts'
+import type { Controller, ControllerContext, LeaderTerm } from '../context.ts'
 import type { MemberClocks } from '../member-clocks.ts'
 import type { JobsContext } from './context.ts'
 import { JobController } from './controller.ts'
@@ -73,12 +73,12 @@ export class Jobs implements JobReports {
     this.#options = options
   }
 
-  /** Runs the controller until the leader's term ends. */
-  lead(
+  /** The controller gets the agents' reports until the leader's term ends. */
+  createController(
     context: ControllerContext & Pick<JobsContext, 'imageChecks'>,
     leaderTerm: LeaderTerm,
     memberClocks: MemberClocks,
-  ): void {
+  ): Controller {
     const { blobs, crypto, machineId, machine, machines, memberMachines } = this.#options
     const controller = new JobController({
       ...context,
@@ -96,7 +96,7 @@ export class Jobs implements JobReports {
     })
     this.#controller = controller
     leaderTerm.signal.addEventListener('abort', () => (this.#controller = undefined))
-    controller.start()
+    return controller
   }
 
   /** See `MayMoveInstance`. */

@@ -41,7 +41,7 @@ import {
   assertStillLeading,
   type ControllerContext,
   type LeaderTerm,
-  followView,
+  followViews,
 } from '../context.ts'
 import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
@@ -126,7 +126,7 @@ export class LivenessController {
   start(): void {
     const { context, leaderTerm } = this.#options
     this.#stallWatch.start(leaderTerm.signal)
-    followView(context, this.#machines, leaderTerm)
+    followViews(context, leaderTerm, [this.#machines])
     void this.#run()
   }
 

@@ -22,9 +22,9 @@ import type { Operation } from '../../../core/store/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
 import type { RelayedHeartbeat } from '../../replica/heartbeat-messages.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import { withRemedy } from '../../../base/text/reasons.ts'
 
@@ -61,9 +61,13 @@ export class MachineConditions {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
-    this.#machines = watchRecords(context, machines, leaderTerm, () => undefined)
+    this.#machines = new RecordView(machines, () => undefined)
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, [this.#machines])
     const options = { pass: () => this.#compareClocks(), everyMs: clocksEveryMs }
-    new Runner(context, leaderTerm, options).wakeAfter(clocksEveryMs)
+    new Runner(this.#context, this.#leaderTerm, options).wakeAfter(clocksEveryMs)
   }
 
   /** Handles the latest heartbeat of a machine. */

@@ -6,9 +6,9 @@
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import { periodic } from '../runner.ts'
 
 /** The pause between two checks, so that they do not keep a new leader of thousands of machines busy. */
@@ -40,13 +40,14 @@ export class Reachability {
 
   constructor(options: ReachabilityOptions) {
     this.#options = options
-    this.#machines = watchRecords(options.context, machines, options.leaderTerm, () => {
+    this.#machines = new RecordView(machines, () => {
       this.#idleUntilMs = -Infinity
     })
   }
 
   start(): void {
     const { context, leaderTerm } = this.#options
+    followViews(context, leaderTerm, [this.#machines])
     periodic(context, leaderTerm, checkEveryMs, 'cannot check an address', async () => {
       const machine = this.#next()
       if (machine !== undefined) await this.#checkAddress(machine)

@@ -20,14 +20,11 @@ import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listAll } from '../../cluster-state/follow.ts'
-import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
+import { follow, type FollowOptions } from '../../cluster-state/follow.ts'
+import { followedUnits } from '../../cluster-state/units.ts'
+import { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import {
-  watchRecordChanges,
-  watchUnitChanges,
-  type ControllerContext,
-  type LeaderTerm,
-} from '../context.ts'
+import { followViews, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
 import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
@@ -112,11 +109,20 @@ class RuleViolationError extends Error {
   }
 }
 
+interface PlacementOptions {
+  /** Called after each plan, and so after each change of the records. */
+  readonly afterPlan?: () => void
+  readonly mayMoveInstance?: MayMoveInstance | undefined
+  readonly violations?: typeof violationsYielding
+}
+
 export class PlacementController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #machines: Machines
   readonly #units: Units
+  /** Fills `#units`. */
+  readonly #unitsWithFiles: Pick<FollowOptions, 'range' | 'copy'>
   readonly #placements: Placements
   readonly #crashes: Crashes
   readonly #resources: ResourceRecords
@@ -129,8 +135,7 @@ export class PlacementController {
   #unplaced: Plan['unplaced'] | undefined
   /** The `#revisions` that the scheduler reflects. Undefined while it plans, or assumes the results of a plan. */
   #settledAt: string | undefined
-  #afterPlan: readonly (() => void)[] = []
-  #mayMoveInstance: MayMoveInstance = () => true
+  readonly #afterPlan: PlacementOptions['afterPlan']
   readonly #rateLimiter: ReplacementRateLimiter
   readonly #fences: Fences
   readonly #drains: DrainDeadlines
@@ -153,8 +158,13 @@ export class PlacementController {
     context: ControllerContext,
     leaderTerm: LeaderTerm,
     msUntilFenced: MsUntilFenced,
-    violations: typeof violationsYielding = violationsYielding,
+    {
+      afterPlan,
+      mayMoveInstance = () => true,
+      violations = violationsYielding,
+    }: PlacementOptions = {},
   ) {
+    this.#afterPlan = afterPlan
     this.#violations = violations
     this.#context = context
     this.#leaderTerm = leaderTerm
@@ -164,11 +174,15 @@ export class PlacementController {
       retry: { message: 'cannot commit a placement plan', level: 'warn', afterMs: retryMs },
     })
     const requestPlan = this.#runner.wake
-    this.#machines = watchRecordChanges(context, machines, leaderTerm, requestPlan)
-    this.#units = watchUnitChanges(context, leaderTerm, requestPlan)
-    this.#placements = watchRecordChanges(context, placements, leaderTerm, requestPlan)
-    this.#crashes = watchRecordChanges(context, crashes, leaderTerm, requestPlan)
-    this.#resources = new ResourceRecords(context, leaderTerm, requestPlan)
+    this.#machines = new ChangeTrackingView(machines, requestPlan)
+    const { units, ...unitsWithFiles } = followedUnits(
+      (kind) => new ChangeTrackingView(kind, requestPlan),
+    )
+    this.#units = units
+    this.#unitsWithFiles = unitsWithFiles
+    this.#placements = new ChangeTrackingView(placements, requestPlan)
+    this.#crashes = new ChangeTrackingView(crashes, requestPlan)
+    this.#resources = new ResourceRecords(context, requestPlan)
     this.#drains = new DrainDeadlines(context.clock)
     this.#fences = new Fences(this.#machines, this.#placements, msUntilFenced)
     this.#planWrites = new PlanWrites(context, this.records, this.#fences, () => this.#updater)
@@ -176,7 +190,7 @@ export class PlacementController {
       clock: context.clock,
       records: this.records,
       updater: () => this.#updater,
-      mayMove: (...args) => this.#mayMoveInstance(...args),
+      mayMove: mayMoveInstance,
     })
     this.#events = new PlacementEvents(context, leaderTerm, this.records, () => this.#updater)
     this.#updater = this.#newUpdater()
@@ -193,12 +207,16 @@ export class PlacementController {
     }, 0)
   }
 
-  /** Each of `afterPlan` is called after each plan, and so after each change of the records. */
-  start(afterPlan: readonly (() => void)[] = [], mayMoveInstance?: MayMoveInstance): void {
-    this.#afterPlan = afterPlan
-    this.#mayMoveInstance = mayMoveInstance ?? this.#mayMoveInstance
+  start(): void {
+    const context = this.#context
+    const leaderTerm = this.#leaderTerm
+    const { leaving, volumes, settings } = this.#resources
+    this.#rateLimiter.start()
+    followViews(context, leaderTerm, [this.#machines])
+    void follow({ ...context, ...this.#unitsWithFiles, signal: leaderTerm.signal })
+    followViews(context, leaderTerm, [this.#placements, this.#crashes, leaving, volumes, settings])
     // Create the counter at 0. Prometheus sees the first failure as an increase only if the counter existed before.
-    this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
+    context.metrics.count('jangada_placement_failures_total', {}, 0)
     this.#runner.wake()
   }
 
@@ -250,7 +268,7 @@ export class PlacementController {
     try {
       await this.#planOnce()
       this.#isStuckReported = false
-      for (const listener of this.#afterPlan) listener()
+      this.#afterPlan?.()
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) return
       if (error instanceof RuleViolationError && this.#excludeFromPlanning(error)) {

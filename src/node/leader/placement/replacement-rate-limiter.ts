@@ -14,8 +14,8 @@ import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluste
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 
 export class ReplacementRateLimiter {
   readonly #context: ControllerContext
@@ -36,7 +36,11 @@ export class ReplacementRateLimiter {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
-    this.#settings = watchRecords(context, clusterSettings, leaderTerm, () => undefined)
+    this.#settings = new RecordView(clusterSettings, () => undefined)
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, [this.#settings])
   }
 
   /** How many units may start elsewhere now. Undefined means no limit. */

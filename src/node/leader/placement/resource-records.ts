@@ -15,8 +15,8 @@ import type {
 import type { SchedulerUnit } from '../../../core/placement/types.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
-import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { ChangeTrackingView } from '../../cluster-state/record-view.ts'
+import type { ControllerContext } from '../context.ts'
 
 /** Operations that are committed only if all of `compare` are true. */
 export interface GuardedWrites {
@@ -33,11 +33,11 @@ export class ResourceRecords {
   /** Keys of the volume records that the current plan has written. */
   readonly #writtenVolumes = new Set<string>()
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm, onChange: () => void) {
+  constructor(context: ControllerContext, onChange: () => void) {
     this.#context = context
-    this.leaving = watchRecordChanges(context, leavingUnits, leaderTerm, onChange)
-    this.volumes = watchRecordChanges(context, volumes, leaderTerm, onChange)
-    this.settings = watchRecordChanges(context, clusterSettings, leaderTerm, onChange)
+    this.leaving = new ChangeTrackingView(leavingUnits, onChange)
+    this.volumes = new ChangeTrackingView(volumes, onChange)
+    this.settings = new ChangeTrackingView(clusterSettings, onChange)
   }
 
   get records(): {

@@ -15,7 +15,8 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { type Bmc, bmcOf, readBmcs } from '../../power/bmcs.ts'
-import { watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import { followViews } from '../context.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import { PowerFactsReader } from './facts.ts'
@@ -55,7 +56,7 @@ export class PowerController {
   readonly #shutdowns: Shutdowns
   readonly #wakes: Wakes
   readonly #lostMachines: LostMachineChecks
-  readonly #bmcs: { readonly items: ReadonlyMap<string, unknown> }
+  readonly #bmcs
   readonly #runner: Runner
   readonly #steps = new ConcurrencyLimit(concurrentStepsMax)
   /** The keys of the tasks that run or wait in `#steps`. */
@@ -82,7 +83,7 @@ export class PowerController {
     this.#shutdowns = new Shutdowns(options, records)
     this.#wakes = new Wakes(options, records)
     this.#lostMachines = new LostMachineChecks(options, records)
-    this.#bmcs = watchRecords(options.context, bmcRecords, options.leaderTerm, () => {
+    this.#bmcs = new RecordView(bmcRecords, () => {
       this.#lostMachines.onBmcsChanged()
       // Before the first plan, the scheduler's records are not complete.
       if (this.#hasPlan) this.afterPlan()
@@ -91,6 +92,10 @@ export class PowerController {
       pass: () => this.#run(),
       retry: { message: failureMessage, level: 'warn', afterMs: passEveryMs },
     })
+  }
+
+  start(): void {
+    followViews(this.#options.context, this.#options.leaderTerm, [this.#bmcs])
   }
 
   /**

@@ -10,9 +10,9 @@ import type { PowerRecord } from '../../../core/records/schemas/power.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
-import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
+import { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
+import { followViews, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { deletePlacement } from '../placement/fence.ts'
 import { findUnitKeepingMachineOn, PowerFactsReader } from './facts.ts'
 import type { AskBmc } from '../../power/bmc-calls.ts'
@@ -40,7 +40,7 @@ export class Shutdowns {
   readonly #records: PowerRecords
   readonly #idleTimes = new IdleTimes()
   /** Notices units that come and go between two passes. It keeps no records. Created when it is first needed. */
-  #placementChanges: Pick<ChangeTrackingView<unknown, [string]>, 'takeChangedKeys'> | undefined
+  #placementChanges: ChangeTrackingView<unknown, [string, string]> | undefined
   /** Keyed by machine: the last reported reason why it stays on, that is, why a later wake-up would fail. */
   readonly #reported = new Map<string, string>()
 
@@ -52,11 +52,14 @@ export class Shutdowns {
   /** The running machines whose placements have not changed for `idleMs`. They may still have units. */
   idleCandidates(all: readonly MachineRecord[], idleMs: number): string[] {
     const { context, leaderTerm } = this.#options
-    const keysOnly = { ...placements, read: () => undefined }
-    this.#placementChanges ??= watchRecordChanges(context, keysOnly, leaderTerm, () => {
-      for (const key of this.#placementChanges?.takeChangedKeys() ?? [])
-        this.#idleTimes.markUsed(placements.partsOf(key)[0], context.clock.monotonicMs())
-    })
+    if (this.#placementChanges === undefined) {
+      const keysOnly = { ...placements, read: () => undefined }
+      this.#placementChanges = new ChangeTrackingView(keysOnly, () => {
+        for (const key of this.#placementChanges?.takeChangedKeys() ?? [])
+          this.#idleTimes.markUsed(placements.partsOf(key)[0], context.clock.monotonicMs())
+      })
+      followViews(context, leaderTerm, [this.#placementChanges])
+    }
     const running = all.filter(({ status, power }) => status === 'ready' && power === undefined)
     const ids = running.map(({ id }) => id)
     return this.#idleTimes.idleMachines(ids, idleMs, context.clock.monotonicMs())

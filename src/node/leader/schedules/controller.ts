@@ -13,7 +13,7 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type Decision, readLocalRecord } from '../../cluster-state/record-access.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { decideRemove, decideStop, type FoundJob } from '../../workloads/jobs/decisions.ts'
-import { type ControllerContext, type LeaderTerm, followView } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import type { MemberClocks } from '../member-clocks.ts'
 import { parseCalendar } from '../../workloads/schedules/calendar.ts'
@@ -62,7 +62,7 @@ export class ScheduleController {
 
   /** Runs until the leader's term ends. */
   start(): void {
-    followView(this.#context, this.#schedules, this.#leaderTerm)
+    followViews(this.#context, this.#leaderTerm, [this.#schedules])
   }
 
   async #run(): Promise<void> {

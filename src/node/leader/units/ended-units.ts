@@ -17,10 +17,10 @@ import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import type { OtherPlacements } from '../placement/crash-loops.ts'
 import { isPlacementServing } from '../placement/read-unit-states.ts'
@@ -59,7 +59,11 @@ export class EndedUnits {
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#run() })
-    this.#machines = watchRecords(context, machines, leaderTerm, this.#runner.wake)
+    this.#machines = new RecordView(machines, this.#runner.wake)
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, [this.#machines])
   }
 
   receive(machine: MachineId, reports: readonly UnitReport[]): void {

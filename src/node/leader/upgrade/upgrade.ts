@@ -15,7 +15,7 @@ import type {
   UpgradeRecord,
 } from '../../../core/records/schemas/upgrade.ts'
 import { machines, members, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
-import type { RecordKind, Stored } from '../../../core/records/record.ts'
+import type { Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { binaryFor } from '../../../core/upgrade/binaries.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
@@ -30,9 +30,9 @@ import {
 import { putEvent } from '../../cluster-state/events.ts'
 import { readImageVersions } from '../../cluster-state/image-versions.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
 import type { UpgradeResponse, UpgradeRequest } from '../../upgrade/messages.ts'
-import { watchRecords } from '../context.ts'
+import { followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
@@ -196,12 +196,13 @@ export class UpgradeController {
   /** Undefined until the records are read. */
   async #readMachines(upgrade: UpgradeRecord): Promise<readonly ImageMachine[] | undefined> {
     const { context, leaderTerm, quorum } = this.#options
-    const view = <T>(kind: RecordKind<T, [string]>): RecordView<T, [string]> =>
-      watchRecords(context, kind, leaderTerm, () => undefined)
-    this.#views ??= {
-      machines: view(machines),
-      members: view(members),
-      upgraded: view(upgradedMachines),
+    if (this.#views === undefined) {
+      this.#views = {
+        machines: new RecordView(machines, () => undefined),
+        members: new RecordView(members, () => undefined),
+        upgraded: new RecordView(upgradedMachines, () => undefined),
+      }
+      followViews(context, leaderTerm, Object.values(this.#views))
     }
     const { machines: known, members: memberRecords, upgraded } = this.#views
     if ([known, memberRecords, upgraded].some(({ revision }) => revision === undefined))

@@ -44,7 +44,8 @@ import {
   VolumeModel,
   type VolumeRecords,
 } from '../../volumes/operations.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import type { GuardedWrites } from '../placement/resource-records.ts'
 import type { SchedulerRecords } from '../placement/scheduler-updater.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
@@ -84,14 +85,18 @@ export class VolumeController {
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#pass(), retry })
     const { wake } = this
     this.#views = {
-      sets: watchRecords(context, keyspace.volumeSets, leaderTerm, wake),
-      operations: watchRecords(context, keyspace.volumeOperations, leaderTerm, wake),
-      schedules: watchRecords(context, keyspace.schedules, leaderTerm, wake),
-      reports: watchRecords(context, keyspace.volumeStores, leaderTerm, () => {
+      sets: new RecordView(keyspace.volumeSets, wake),
+      operations: new RecordView(keyspace.volumeOperations, wake),
+      schedules: new RecordView(keyspace.schedules, wake),
+      reports: new RecordView(keyspace.volumeStores, () => {
         // Each round of each standby changes a report. Only an operation cannot wait for the timer.
         if (this.#awaitsReports) wake()
       }),
     }
+  }
+
+  start(): void {
+    followViews(this.#context, this.#leaderTerm, Object.values(this.#views))
   }
 
   /** Call this when units, placements, machines or volumes have changed. */

@@ -30,12 +30,20 @@ interface MemberActivity {
 
 export class MemberProgress {
   readonly #context: ControllerContext
+  readonly #runner: Runner
   readonly #commitTimes = new CommitTimes()
   readonly #states = new Map<MemberId, MemberActivity>()
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
-    new Runner(context, leaderTerm, { pass: () => this.#update(), everyMs: updateEveryMs }).wake()
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#update(),
+      everyMs: updateEveryMs,
+    })
+  }
+
+  start(): void {
+    this.#runner.wake()
   }
 
   #update(): void {

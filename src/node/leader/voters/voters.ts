@@ -34,8 +34,8 @@ import type {
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import type { RecordView } from '../../cluster-state/record-view.ts'
-import { assertStillLeading, watchRecords } from '../context.ts'
+import { RecordView } from '../../cluster-state/record-view.ts'
+import { assertStillLeading, followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import { MemberProgress } from './member-progress.ts'
 import type { QuorumReport } from './quorum-report.ts'
@@ -115,16 +115,25 @@ export class VotersController {
       },
     })
     const onChange = (): void => this.#markUnsettled()
-    this.#machines = watchRecords(context, machines, leaderTerm, onChange)
-    this.#admissions = watchRecords(context, admissions, leaderTerm, onChange)
-    this.#members = watchRecords(context, members, leaderTerm, onChange)
-    this.#votingPreferences = watchRecords(context, votingPreferences, leaderTerm, onChange)
-    this.#settings = watchRecords(context, clusterSettings, leaderTerm, onChange)
+    this.#machines = new RecordView(machines, onChange)
+    this.#admissions = new RecordView(admissions, onChange)
+    this.#members = new RecordView(members, onChange)
+    this.#votingPreferences = new RecordView(votingPreferences, onChange)
+    this.#settings = new RecordView(clusterSettings, onChange)
     this.#memberProgress = new MemberProgress(context, leaderTerm)
     this.#steps = new VotersSteps(options, this.#machines, this.#members)
   }
 
   start(): void {
+    const { context, leaderTerm } = this.#options
+    followViews(context, leaderTerm, [
+      this.#machines,
+      this.#admissions,
+      this.#members,
+      this.#votingPreferences,
+      this.#settings,
+    ])
+    this.#memberProgress.start()
     this.#scheduleCheck()
   }
 

@@ -51,9 +51,10 @@ t.test('after random changes, the incrementally updated rows match a full read',
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   let changed = Promise.withResolvers<void>()
-  const live: LiveCluster = new LiveCluster(node.context, stop.signal, () => {
+  const live: LiveCluster = new LiveCluster(node.context, () => {
     if (live.progress === 'all') changed.resolve()
   })
+  live.start(stop.signal)
   await changed.promise
   const sorted = (rows: readonly object[]): string[] =>
     rows.map((row) => JSON.stringify(row)).toSorted()
@@ -89,7 +90,8 @@ t.test('job instances trigger no rebuild of the pages, and leave nothing behind'
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   let changes = 0
-  const live = new LiveCluster(node.context, stop.signal, () => (changes += 1))
+  const live = new LiveCluster(node.context, () => (changes += 1))
+  live.start(stop.signal)
   const until = async (isDone: () => boolean): Promise<void> => {
     while (!isDone()) await setImmediate()
   }

@@ -33,6 +33,7 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
     term: term(1),
     electedMs: 0,
   })
+  conditions.start()
   const engineNotReady = {
     type: 'EngineReady',
     status: false,
@@ -69,6 +70,7 @@ async function startWithOneMachine(t: Test) {
   store.put(machine(ids.n1, 'n1'))
   const leaderTerm = { signal: stop.signal, term: term(1), electedMs: 0 }
   const conditions = new MachineConditions(context as unknown as ControllerContext, leaderTerm)
+  conditions.start()
   return { store, conditions }
 }
 

@@ -89,8 +89,10 @@ function startController(
   const { signal } = leader.leaderTerm
   t.teardown(() => leader.leaderTerm.abort())
   const leaderTerm = { term: term(1), electedMs: 0, signal }
-  const controller = new PlacementController(context, leaderTerm, () => 0)
-  controller.start(undefined, mayMove)
+  const controller = new PlacementController(context, leaderTerm, () => 0, {
+    mayMoveInstance: mayMove,
+  })
+  controller.start()
   return Object.assign(leader, { controller })
 }
 

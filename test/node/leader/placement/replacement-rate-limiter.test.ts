@@ -22,6 +22,7 @@ t.test('a new leader rate-limits replacements for machines lost before its elect
   const before = await eventCount()
 
   const limiter = new ReplacementRateLimiter(context, leaderTerm)
+  limiter.start()
   const machines = [ready, ready, ...[120_000, 119_000, 118_000].map(lostMachine)]
   t.equal(limiter.allowance(machines), 25, 'the default rate: 25 units per second')
   limiter.afterPlan({ isLimiting: true })
@@ -32,9 +33,11 @@ t.test('a new leader rate-limits replacements for machines lost before its elect
   t.equal(limiter.allowance(machines), undefined, 'no unit of the lost machines waits any more')
 
   const other = new ReplacementRateLimiter(context, leaderTerm)
+  other.start()
   const overDays = [ready, ready, ...[86_400_000, 43_200_000, 1000].map(lostMachine)]
   t.equal(other.allowance(overDays), undefined, 'no limit: the losses were hours apart')
   const unused = new ReplacementRateLimiter(context, leaderTerm)
+  unused.start()
   unused.allowance(machines)
   unused.afterPlan({ isLimiting: false })
   t.equal(await eventCount(), before + 1, 'nothing is reported if no unit is waiting')

@@ -16,7 +16,7 @@ import type { KeyValue, Operation } from '../../../../src/core/store/types.ts'
 import { placementKeyOf } from '../../../../src/node/cluster-state/placement-keys.ts'
 import { ChangeTrackingView } from '../../../../src/node/cluster-state/record-view.ts'
 import { followedUnits } from '../../../../src/node/cluster-state/units.ts'
-import type { ControllerContext, LeaderTerm } from '../../../../src/node/leader/context.ts'
+import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { DrainDeadlines } from '../../../../src/node/leader/placement/drain-deadlines.ts'
 import { Fences } from '../../../../src/node/leader/placement/fence.ts'
 import { ResourceRecords } from '../../../../src/node/leader/placement/resource-records.ts'
@@ -60,7 +60,7 @@ class Leader {
       crashes: new ChangeTrackingView(keyspace.crashes, ignore),
       resources: new ResourceRecords(
         cluster.context,
-        { signal: AbortSignal.abort() } as LeaderTerm,
+
         ignore,
       ),
     }
