@@ -7,6 +7,7 @@
  * state directory (for example which images it pulled for units). Stopping or killing the agent does not affect any
  * container.
  */
+import { once } from '../../base/collections/memoize.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { type UnitName, unitName } from '../../base/ids.ts'
@@ -129,7 +130,7 @@ export class Agent {
   readonly #dataMounts: DataMounts
   readonly #exitsWhileEngineDown: ExitsWhileEngineDown
   readonly #stuckContainers: StuckContainers
-  readonly #hostFacts: Promise<HostFacts>
+  readonly #hostFacts: () => Promise<HostFacts>
   readonly #lastOutputLines: LastOutputLines
   readonly #unitEvents: UnitEvents
   readonly #unitSecrets: UnitSecrets
@@ -157,7 +158,7 @@ export class Agent {
     const processId = toHex(options.entropy.bytes(processIdBytes))
     this.#options = { ...options, containers, processId, signal: this.#stop.signal }
     const { clock, log, host } = options
-    this.#hostFacts = host.facts()
+    this.#hostFacts = once(() => host.facts())
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
     this.#reportRemovedUnitsTask = new CoalescedTask(() => this.#reportGoneUnits())
     this.#placedUnits = this.#createPlacedUnits()
@@ -237,7 +238,7 @@ export class Agent {
       void this.#registration.rebooted.then(() => this.#reportReboot())
       return true
     })
-    void this.#hostFacts.then(({ bootId }) => {
+    void this.#hostFacts().then(({ bootId }) => {
       this.#actionRunner = this.#createActionRunner(bootId)
       if (!signal.aborted) void this.#engineWatch.run(signal)
       void this.#machineConditions.run(signal)
@@ -501,7 +502,7 @@ export class Agent {
       metrics,
       transport: options.heartbeats,
       conditions: () => this.#machineConditions.reported,
-      bootId: async () => (await this.#hostFacts).bootId,
+      bootId: async () => (await this.#hostFacts()).bootId,
       memberId: options.memberId,
       machines: options.machines,
       onRegister: () => this.#registration.request(),

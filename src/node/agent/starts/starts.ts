@@ -250,6 +250,7 @@ export class Starts {
     const giveUp = (): void => abort.abort()
     signal.addEventListener('abort', giveUp, { once: true })
     const timeout = new StartTimeout(clock, spec.timeoutStartMs ?? Infinity, giveUp)
+    timeout.resume()
     let ready = undefined as ReadyContainer | undefined
     const onReady = (resolved: ReadyContainer): void => {
       ready = resolved
