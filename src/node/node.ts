@@ -57,7 +57,7 @@ export interface ClusterNode extends Parts {
 
 /**
  * Returns at once, because the ports need the node while it starts: each handshake asks for the status of a key. The
- * node stops in order when `signal` aborts.
+ * node stops in order when `signal` aborts. Abort it only after `started` has settled, or end the process afterwards.
  */
 export function startNode(ports: NodePorts, signal: AbortSignal): ClusterNode {
   signal.throwIfAborted()
