@@ -1,4 +1,5 @@
 /** The findings of `jangada doctor`: the checks of each machine, its conditions, and the cluster as a whole. */
+import { shortIdDigits } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { cutText, listNames } from '../../../base/text/text.ts'
 import type { ConditionType, MachineRecord } from '../../records/schemas/machine.ts'
@@ -14,6 +15,8 @@ export interface CheckedCluster {
   readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
+  /** The short ids of machines in unit files, each with one of its units. */
+  readonly shortIds: ReadonlyMap<string, string>
 }
 
 /** The conditions under which containers cannot start, or do not work. The others are warnings. */
@@ -41,6 +44,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   const isWorker = ({ roleCeiling }: MachineRecord): number => Number(roleCeiling === 'worker')
   return groupFindings([
     ...checkWholeCluster(cluster, ready),
+    ...checkShortIds(cluster),
     ...of(lost, ({ drain }) => [drain === undefined ? machineLost : machineInMaintenance]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
@@ -104,5 +108,17 @@ function* checkWholeCluster(
   if (versions.length > 1) {
     const problem = `the machines run different versions of Jangada: ${listNames(versions)}`
     yield finding('warning', 'MixedVersions', problem, 'jangada cluster upgrade status')
+  }
+}
+
+/** A submission refuses such an id, but the second machine may have joined later. */
+function* checkShortIds({ machines, shortIds }: CheckedCluster): Generator<Finding> {
+  const current = machines.filter(({ status }) => status !== 'left')
+  for (const [short, matching] of Map.groupBy(current, ({ id }) => id.slice(0, shortIdDigits))) {
+    const unit = shortIds.get(short)
+    if (unit === undefined || matching.length === 1) continue
+    const problem = `more than one machine matches ${short} in the file of ${unit}`
+    const next = `write the whole id: ${listNames(matching.map(({ id, name }) => `${id} (${name})`))}`
+    yield finding('error', `AmbiguousMachineId:${short}`, problem, next)
   }
 }

@@ -8,8 +8,10 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { waitAtMost } from '../../../ports/clock.ts'
 import { inspectCall } from '../../agent/status/inspection.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { shortMachineIdsOf } from '../../workloads/units/short-machine-ids.ts'
 import type { ApiContext } from '../context.ts'
 import { list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import { readQuorum } from '../members/quorum.ts'
@@ -55,19 +57,30 @@ export const checkRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function runChecks(context: ApiContext): Promise<ChecksResponse> {
-  const records = await readCluster(context.store)
+  const records = await readClusterWithFiles(context)
   const machines = [...records.machines.values()]
   const ready = machines.filter((machine) => statusOf(machine) === 'ready')
   const [inspections, quorum] = await Promise.all([inspectAll(context, ready), readQuorum(context)])
   const hasReceivers = (await listRecords(context.store, receivers, 'local')).length > 0
   const isStoreFull = records.storeFull !== undefined
+  const shortIds = shortIdsIn(records)
   return {
-    findings: checkCluster({ machines, inspections, quorum, isStoreFull, hasReceivers }),
+    findings: checkCluster({ machines, inspections, quorum, isStoreFull, hasReceivers, shortIds }),
     checked: ready.flatMap(({ id, name }) => {
       const found = inspections.get(id)
       return found ? { name, kernel: found.kernel, engine: found.engine?.version ?? null } : []
     }),
   }
+}
+
+function shortIdsIn({ units }: ClusterRecords): ReadonlyMap<string, string> {
+  const found = new Map<string, string>()
+  for (const unit of units.values()) {
+    const { rules: placement } = unitFileOf(unit)
+    if (placement === undefined) continue
+    for (const id of shortMachineIdsOf({ placement })) found.set(id, unit.name)
+  }
+  return found
 }
 
 async function inspectAll(

@@ -8,7 +8,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import type { StoreContext } from '../../cluster-state/record-access.ts'
 import { hasMachineAccess, type Permissions } from '../permissions.ts'
 
-export const shortMachineIdsOf = ({ placement }: UnitSpec): readonly string[] =>
+export const shortMachineIdsOf = ({ placement }: Pick<UnitSpec, 'placement'>): readonly string[] =>
   [placement.machineId ?? '', ...placement.excludedMachineIds].filter(isShortMachineId)
 
 /** Rejects with JGD_CONFLICT if a short id matches several of the machines on which the caller may run units. */
