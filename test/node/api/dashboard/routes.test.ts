@@ -1,9 +1,11 @@
 /** Tests what the dashboard shows to each kind of client. `test/dashboard` looks at the pages in a browser. */
 import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
+import { blobImageName } from '../../../../src/base/units/blobs.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'
+import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { exclusionEvent } from '../../../../src/node/workloads/jobs/events.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'
@@ -64,6 +66,26 @@ t.test('the page of a placed unit ranks the best other machine', async (t) => {
   const reader = withToken(await createTokenText(node, 'read'))
   const { text } = await open(node, '/unit?name=mail.service', reader)
   t.match(text, /\bn\d+: (it may run here|the first choice): /)
+})
+
+t.test('pages show a built image by its name', async (t) => {
+  const node = await clusterFor(t)
+  const image = blobImageName('built-web', 'amd64', 'a'.repeat(64))
+  for (const { value } of await listRecords(node.store, keyspace.states, 'local')) {
+    if (!value.unit.startsWith('shop-web@')) continue
+    const state = { ...value, image, message: `pulling ${image}` }
+    node.store.put(keyspace.states.put(state, value.machine, value.unit))
+  }
+  const reader = withToken(await createTokenText(node, 'read'))
+  for (const url of [
+    '/project?name=shop',
+    '/unit?name=shop-web@.service',
+    '/unit?name=shop-web@1.service',
+  ]) {
+    const shown = (await open(node, url, reader)).text.replaceAll(/<script[^]*?<\/script>/g, '')
+    t.ok(shown.includes('built-web'), url)
+    t.same(shown.match(/.{60}jangada\.invalid/g), null, url)
+  }
 })
 
 t.test('the list of volumes shows the age of each copy', async (t) => {
