@@ -5,13 +5,13 @@
  */
 import { withReadableImages } from './blobs.ts'
 import { shortNameOf } from './container-name.ts'
-import { serviceOf } from './services.ts'
 
 /** A suggested command, a path, or any other word. */
 const commandOrWord = /(?<![\w:-])(?:jangada|journalctl|systemctl) [^";]*|\/?[\w@:.\\-]+/g
 /** Other commands may need the name of a unit, as in the patterns of a token. */
-const takesShortNames = /^jangada (?=(?:why|ps|status|logs|start|restart|events) )/
-const unitInWord = /^[^\s/]+\.service(?=[:.]*$)/
+const takesShortNames =
+  /^jangada (?=(?:why|ps|status|logs|start|restart|stop|destroy|exec|cat|events) )/
+const unitInWord = /^[^\s/]+\.service(?=(?::\d+)?[:.]*$)/
 
 function withShortNames(text: string, isShort: (unit: string) => boolean): string {
   return text.replace(commandOrWord, (part) => {
@@ -31,10 +31,10 @@ export const withComposeKeys = (text: string): string =>
     .replaceAll(/\bMaxPerMachine\b/g, 'max_replicas_per_node')
 
 /** A text in the words of the files that users wrote: Compose's for a project, and systemd's for a unit file. */
-export function shownText(text: string, isInProject: (service: string) => boolean): string {
+export function shownText(text: string, isInProject: (unit: string) => boolean): string {
   const inProject: boolean[] = []
   const named = withShortNames(withReadableImages(text), (unit) => {
-    const isShort = isInProject(serviceOf(unit))
+    const isShort = isInProject(unit)
     inProject.push(isShort)
     return isShort
   })

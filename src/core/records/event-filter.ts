@@ -4,8 +4,8 @@ import type { EventRecord } from './schemas/event.ts'
 
 /** An event must match all fields that are present. */
 export interface EventFilter {
-  /** The full name of a unit, or a pattern such as `web@*`. */
-  readonly unit?: string | undefined
+  /** Full names of units, or patterns such as `web@*`. One of them must match. */
+  readonly units?: readonly string[] | undefined
   /** The full id of a machine. */
   readonly machine?: string | undefined
   /** In ms since 1970, inclusive. The time of an event comes from the clock of the machine that wrote it. */
@@ -14,13 +14,14 @@ export interface EventFilter {
 
 export type EventMatcher = (event: EventRecord) => boolean
 
-export function eventMatcher({ unit, machine, sinceMs = 0 }: EventFilter): EventMatcher {
-  const matchesPattern = globMatcher(unit ?? '*')
+export function eventMatcher({ units, machine, sinceMs = 0 }: EventFilter): EventMatcher {
+  const names = new Set(units)
+  const patterns = [...names].flatMap((unit) => globMatcher(unit) ?? [])
   // Also compare literally, because a name such as `a\x2db.service` does not match itself when read as a pattern.
   const isUnit = (name: string): boolean =>
-    name !== '' && (name === unit || matchesPattern?.(name) === true)
+    name !== '' && (names.has(name) || patterns.some((matches) => matches(name)))
   return (event) =>
     event.atMs >= sinceMs &&
-    (unit === undefined || isUnit(event.unit) || event.units?.some(isUnit) === true) &&
+    (units === undefined || isUnit(event.unit) || event.units?.some(isUnit) === true) &&
     (machine === undefined || event.machine === machine || event.fromMachine === machine)
 }

@@ -7,6 +7,8 @@ import { isTemplate, withServiceSuffix } from './names.ts'
 export interface KnownService {
   readonly name: string
   readonly project?: string | undefined
+  /** The container of `compose run`. The name of its project does not mean it. */
+  readonly isOneOff?: boolean
 }
 
 export interface KnownUnit {
@@ -21,25 +23,42 @@ export type Meaning =
   | { readonly kind: 'service'; readonly name: string; readonly project: string | undefined }
   | { readonly kind: 'project'; readonly name: string; readonly services: readonly string[] }
 
+/** What `compose run`, `compose job` and a schedule add to the name of a service. */
+const copySuffix = /-(?:run-[\da-z]{8,9}|job|\d{8}T\d{6}Z)@\.service$/
+
+/** The project of the service of which `service` is a copy that runs once. */
+export function projectOfCopy(
+  service: string,
+  projectOf: (service: string) => string | undefined,
+): string | undefined {
+  if (!copySuffix.test(service)) return undefined
+  const original = service.replace(copySuffix, '')
+  return projectOf(`${original}@.service`) ?? projectOf(`${original}.service`)
+}
+
+const asReplica = (word: string): string => `${word.replace(/-(?=\d+$)/, '@')}.service`
+
 /** Errors quote these names, so give it only what the caller may see. */
 export class KnownNames {
   readonly #units: readonly KnownUnit[]
   readonly #byShortName: ReadonlyMap<string, readonly string[]>
   readonly #byProject: ReadonlyMap<string | undefined, readonly KnownService[]>
-  readonly #projectOf: ReadonlyMap<string, string | undefined>
+  readonly #services: ReadonlyMap<string, KnownService>
   readonly #servicesWithUnits: ReadonlySet<string>
 
   constructor(services: readonly KnownService[], units: readonly KnownUnit[]) {
     this.#units = units
-    this.#byProject = Map.groupBy(services, ({ project }) => project)
-    this.#projectOf = new Map(services.map(({ name, project }) => [name, project]))
+    this.#byProject = Map.groupBy(services, ({ project, isOneOff }) =>
+      isOneOff ? undefined : project,
+    )
+    this.#services = new Map(services.map((service) => [service.name, service]))
     this.#servicesWithUnits = new Set(
       units.flatMap(({ name, job }) => (job ? [] : serviceOf(name))),
     )
     const names = [
       ...units.map(({ name }) => name),
       ...this.#servicesWithUnits,
-      ...this.#projectOf.keys(),
+      ...this.#services.keys(),
     ]
     this.#byShortName = Map.groupBy(new Set(names), shortNameOf)
   }
@@ -51,14 +70,32 @@ export class KnownNames {
     if (names.includes(own)) return [{ kind: 'unit', name: own }]
     const meanings = names.map((name): Meaning =>
       isTemplate(name)
-        ? { kind: 'service', name, project: this.#projectOf.get(name) }
+        ? { kind: 'service', name, project: this.find(name)?.project }
         : { kind: 'unit', name },
     )
     const services = this.#byProject.get(word)?.map(({ name }) => name)
     if (services !== undefined) meanings.push({ kind: 'project', name: word, services })
     if (meanings.length > 0) return meanings
     const name = this.#unitOfContainer(word) ?? this.#replicaOf(word)
-    return name === undefined ? [] : [{ kind: 'unit', name }]
+    if (name !== undefined) return [{ kind: 'unit', name }]
+    const copy = this.find(`${word}@.service`)
+    return copy === undefined ? [] : [{ kind: 'service', name: copy.name, project: copy.project }]
+  }
+
+  /** Also finds the copies of a project's service, even after they have ended. */
+  find(name: string): KnownService | undefined {
+    const listed = this.#services.get(name)
+    if (listed !== undefined) return listed
+    const project = projectOfCopy(name, (service) => this.#services.get(service)?.project)
+    return project === undefined ? undefined : { name, project }
+  }
+
+  /** Whether the short name of a unit or service can mean nothing else, so that output may show it. */
+  ownsShortName(unit: string): boolean {
+    const word = shortNameOf(unit)
+    const replica = asReplica(word)
+    if (replica !== unit && this.#services.has(serviceOf(replica))) return false
+    return this.meaningsOf(word).every(({ name }) => name === unit)
   }
 
   hasUnits(service: string): boolean {
@@ -82,7 +119,7 @@ export class KnownNames {
 
   /** Events also name replicas that no longer exist, and the scope `monitor` cannot list unit files. */
   #replicaOf(word: string): string | undefined {
-    const unit = `${word.replace(/-(?=\d+$)/, '@')}.service`
-    return this.#projectOf.get(serviceOf(unit)) === undefined ? undefined : unit
+    const unit = asReplica(word)
+    return this.find(serviceOf(unit))?.project === undefined ? undefined : unit
   }
 }

@@ -33,9 +33,9 @@ export interface CommandContext {
   readonly setExitCode: (code: number) => void
   /**
    * A command's first request opens the client, and its later requests reuse it. So the command keeps talking to the
-   * same cluster, even if `jangada context use` runs in another terminal.
+   * same cluster, even if `jangada context use` runs in another terminal. Likewise, it reads standard input only once.
    */
-  readonly shared: { client?: Promise<HttpClient> }
+  readonly shared: { client?: Promise<HttpClient>; composeInput?: Promise<Uint8Array> }
 }
 
 export type GlobalArguments = CommandContext & InferredOptionTypes<typeof globalOptions>

@@ -20,6 +20,9 @@ export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Oper
 /** Larger than any response, even a list of 100,000 units with long names. */
 const responseBytesMax = 256 * 1024 * 1024
 
+/** The keys and values of users are printed unchanged. */
+const pathsWithoutMessages = /^\/v1\/(?:kv|names)\b/
+
 const outageCodes = new Set([
   'JGD_UNREACHABLE',
   'JGD_NO_QUORUM',
@@ -76,15 +79,25 @@ export class NodeClient extends Operations {
     this.#names = names
   }
 
-  /** From now on, the command prints Compose's names for projects. Asks for the `services` unless they are given. */
-  async learnNames(services?: readonly KnownService[]): Promise<void> {
-    if (this.#names === undefined) return
-    const listed = services ?? (await this.listServices().catch(ignoreRefusal))?.services
-    this.#names.learn(listed ?? [])
+  /** Empty if the node refuses. */
+  async readNames(query: QueryOf<'listNames'> = {}): Promise<readonly KnownService[]> {
+    const services = (await this.listNames(query).catch(ignoreRefusal))?.services ?? []
+    this.#names?.learn(services)
+    return services
+  }
+
+  /** Prepares the printer for the names in `text`. Commands need this only for the messages in a stream. */
+  async learnNamesIn(text: string, { isRefusal = false } = {}): Promise<void> {
+    try {
+      await this.#names?.learnNamesIn(text, (query) => this.readNames(query), isRefusal)
+    } catch (error) {
+      // The command has its response, and can print the names of units.
+      if (!isJangadaError(error)) throw error
+    }
   }
 
   protected override async requestJson<Body>(request: OperationRequest): Promise<Body> {
-    return this.#read<Body>(await this.#send(request))
+    return this.#read<Body>(request, await this.#send(request))
   }
 
   /** The response can be read while a streamed request body is still being sent. */
@@ -92,7 +105,7 @@ export class NodeClient extends Operations {
     request: OperationRequest,
   ): Promise<AsyncIterable<Uint8Array>> {
     const response = await this.#send(request)
-    if (response.status >= 400) await this.#read(response)
+    if (response.status >= 400) await this.#read(request, response)
     return response.chunks
   }
 
@@ -106,8 +119,11 @@ export class NodeClient extends Operations {
     })
   }
 
-  async #read<T>(response: ClientResponse): Promise<T> {
-    const value = parseJson(await readAll(response))
+  async #read<T>({ path }: OperationRequest, response: ClientResponse): Promise<T> {
+    const text = await readAll(response)
+    if (!pathsWithoutMessages.test(path))
+      await this.learnNamesIn(text, { isRefusal: response.status >= 400 })
+    const value = parseJson(text)
     if (response.status >= 400) {
       const { error } = (value ?? {}) as { error?: ErrorBody | string }
       if (typeof error === 'object') throw JangadaError.fromBody(error)

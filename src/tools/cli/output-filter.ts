@@ -16,7 +16,7 @@ import { NamePrinter } from './name-printer.ts'
 export type Line = string | readonly Span[]
 
 export interface CommandOutput {
-  /** Tables, and the plain strings in `printLines` and `stderr`, pass through it. See `NodeClient.learnNames`. */
+  /** Tables, and the plain strings in `printLines` and `stderr`, pass through it. */
   readonly names: NamePrinter
   /**
    * Prints a string as one line, and adds no newline. Prints a list with a newline after each line. Control characters

@@ -8,7 +8,6 @@ import { type GlobalArguments, usageError } from './command.ts'
 import { agoText } from './format.ts'
 import { tableOptions, text, wholeNumber } from './options.ts'
 import { type Column, printJson, printTable } from './output.ts'
-import { withContainerNames } from '../../base/units/shown-names.ts'
 
 export const historyOptions = {
   revision: { ...wholeNumber('Print this revision'), conflicts: 'diff' },
@@ -79,7 +78,7 @@ function columnsOf<Row extends HistoryRow>(
   const notesOf = (row: Row) => [
     row === rows.at(-1) ? 'current' : '',
     noteOf?.(row),
-    row.outcome.reason && withContainerNames(row.outcome.reason),
+    row.outcome.reason,
   ]
   return [
     { name: 'revision', cell: ({ number }) => String(number) },

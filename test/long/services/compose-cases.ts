@@ -435,7 +435,7 @@ volumes: {log: }`,
     'the service had more time than its grace period, and the alias resolves',
   )
   await ci.run(`jangada compose run -d --rm --name once tool sh -c 'echo ran >>/log/stops; exit 3'`)
-  await waitForOutput(ci, 'jangada events', /ci-once@1.service was destroyed.*exit code 3/)
+  await waitForOutput(ci, 'jangada events', /ci-once-1 was destroyed.*exit code 3/)
   t.notMatch(await admin('unit', 'files'), 'ci-once')
   t.equal(await pageOfTool(), 'flushed\nran\n')
   await ci.run('jangada compose stop --no-wait stuck')

@@ -248,6 +248,7 @@ await t.test('projects and builds', async (t) => {
   await api.call('rollBackProject', { ...shop, body: { to: 1 } })
   await api.call('deleteProject', shop)
   await callUntil('listServices', { query: { project: 'shop' } }, (list) => !list.services[0])
+  await api.call('listNames', { query: { removed: true } })
 })
 
 await t.test('jobs', async (t) => {

@@ -401,6 +401,7 @@ const monitorPaths = [
   '/v1/members',
   '/v1/metrics/history',
   '/v1/metrics/loads',
+  '/v1/names',
   '/v1/quorum',
   '/v1/schedules',
   '/v1/services',

@@ -295,7 +295,7 @@ t.test('no command moves a healthy start-first container of a group', async (t) 
   t.has(await up(web('v2', onHdd)), { code: 0 })
   t.match(await compose('rollback --to 1'), {
     code: 1,
-    text: /shop-web@1\.service:\d+: web has start-first.*compose stop web/s,
+    text: /shop-web-1:\d+: web has start-first.*compose stop web/s,
   })
   await cluster.runFor(3000)
   t.same(healthyVersions(), ['v2'])

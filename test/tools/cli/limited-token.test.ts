@@ -146,4 +146,7 @@ t.test('names and their candidates reveal nothing of another project', async (t)
     t.equal(code, 1, line)
     t.notMatch(out + err, 'vault-db', line)
   }
+  await shop.compose('-p vault down')
+  t.match((await shop.jangada('service autoscale show vault')).err, 'vault-db')
+  t.notMatch((await shop.jangada('service autoscale show vault', ci)).err, 'vault-db')
 })

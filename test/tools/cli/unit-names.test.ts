@@ -2,6 +2,7 @@
 import t, { type Test } from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { unitFile, ids, machine } from '../../node/api/fixture.ts'
+import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents, type TestCluster } from './fixture.ts'
 import { commandName, readDefinition } from '../../../src/tools/cli/completion/definitions.ts'
@@ -163,7 +164,7 @@ t.test('commands take a project, and a name from "docker ps"', async (t) => {
   await compose('-p shop-db up')
   t.match(await jangada('status shop-db'), {
     code: 2,
-    err: /shop-db@.service, shop-db-db@.service/,
+    err: /shop-db@.service, shop-db-db, shop-db-web/,
   })
   await node.ask('PUT', '/v1/units/shop.service', { file: unitFile() })
   t.match(await jangada('destroy shop'), { code: 0, out: /shop.service destroyed/ })
@@ -175,7 +176,8 @@ t.test('commands take a project, and a name from "docker ps"', async (t) => {
 const fileWith = (rule: string): string => unitFile(undefined, `[X-Fleet]\n${rule}\n`)
 
 t.test('a short id that matches several machines is refused', async (t) => {
-  const { node, files, jangada } = await makeTestCluster(t)
+  const blobs = { ...memoryBlobs(), exists: async () => true }
+  const { node, files, jangada } = await makeTestCluster(t, { blobs })
   const short = ids.n2.slice(0, 8)
   const twin = machineId(short.padEnd(32, 'e'))
   files.set('old@.service', fileWith(`MachineID=${short}`))
@@ -187,7 +189,13 @@ t.test('a short id that matches several machines is refused', async (t) => {
   for (const key of ['MachineID', 'ExcludeMachineID']) {
     files.set('web.service', fileWith(`${key}=${short}`))
     t.match(await jangada('submit web.service'), refusal, key)
+    t.match(await jangada('job start web.service --detach'), refusal, `${key} in a job`)
   }
   t.match(await jangada(`start on@${short} --no-block`), refusal)
   t.match(await jangada(`start on@${twin} old@1 --no-block`), { code: 0 })
+  t.match(
+    (await jangada('doctor')).out,
+    new RegExp(`matches ${short} in the file of old@[^]*${twin} \\(twin\\)`),
+    'a file from before the second machine is reported',
+  )
 })

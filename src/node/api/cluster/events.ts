@@ -34,16 +34,17 @@ import {
 import { administratorEventRow, eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { projectServicesMax } from '../../../base/units/projects.ts'
 
 const eventsDefault = 100
 const eventsMax = 1000
 
 const filterFields = {
   unit: Type.Optional(
-    Type.String({
-      minLength: 1,
-      maxLength: 256,
-      description: 'Only events about this unit: a full name, or a pattern such as `web@*`.',
+    Type.Array(Type.String({ minLength: 1, maxLength: 256 }), {
+      maxItems: projectServicesMax,
+      description:
+        'Only events about this unit: a full name, or a pattern such as `web@*`. Names and patterns of the form `web@*.service` may be repeated.',
     }),
   ),
   machine: Type.Optional(
@@ -175,8 +176,11 @@ async function matcherOf(
 ): Promise<EventMatcher | undefined> {
   const { limits } = permissions
   if ((unit ?? machine ?? since ?? limits) === undefined) return undefined
+  // Many arbitrary patterns would block the event loop.
+  const patterns = unit?.filter((each) => /[*?[]/.test(each.replace(/@\*\.service$/, ''))) ?? []
+  if (patterns.length > 1) throw badRequest('events can be filtered by only one pattern')
   const id = machine === undefined ? undefined : await findMachineId(context, permissions, machine)
-  const matches = eventMatcher({ unit, machine: id, sinceMs: since })
+  const matches = eventMatcher({ units: unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
   return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
 }

@@ -134,3 +134,14 @@ export const pullResponseSchema = namedSchema('PullResponse', 'The result of a p
   units: list(unitChangeResponseSchema, 'The units that get the image, each in its turn.'),
   otherInstances: rollbackResponseSchema.properties.otherInstances,
 })
+
+export const namesResponseSchema = namedSchema('NamesResponse', 'The names of services.', {
+  services: list(
+    Type.Object({
+      name: string('The name of the template, or of the unit if it has none.'),
+      project: Type.Optional(string('The Compose project to which it belongs.')),
+      isOneOff: flag('It has only the container of one `compose run`.'),
+    }),
+  ),
+})
+export type ServiceName = Shape<typeof namesResponseSchema>['services'][number]

@@ -28,6 +28,7 @@ import {
 } from './response-schemas.ts'
 import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
 import { historyRow, publicServiceRow, readServiceRows, visibleServiceRows } from './rows.ts'
+import { namesRoute } from './names.ts'
 import { readServiceUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -73,6 +74,7 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
     handler: ({ params, caller }) =>
       listRevisions(context, permissionsOf(caller), requireName(params.name)),
   }),
+  namesRoute(context),
   rollbackRoute(context),
   pullRoute(context),
 ]

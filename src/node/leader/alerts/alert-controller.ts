@@ -26,6 +26,8 @@ import { Runner } from '../runner.ts'
 import { type AlertSources, FactSource } from './facts.ts'
 import { newNotification } from '../../alerts/send.ts'
 import { shownText } from '../../../base/units/shown-names.ts'
+import { serviceOf } from '../../../base/units/services.ts'
+import { projectOfCopy } from '../../../core/units/name-meanings.ts'
 
 const evaluateEveryMs = 5000
 /** A large drain has more silences than fit into one transaction. The others are written in later passes. */
@@ -196,7 +198,9 @@ function withShownNames(
   notification: NotificationRecord,
   { projectOf }: ClusterFacts,
 ): NotificationRecord {
-  const shown = (text: string) => shownText(text, (service) => projectOf(service) !== undefined)
+  const isInProject = (unit: string): boolean =>
+    (projectOf(serviceOf(unit)) ?? projectOfCopy(serviceOf(unit), projectOf)) !== undefined
+  const shown = (text: string) => shownText(text, isInProject)
   return {
     ...notification,
     title: shown(notification.title),

@@ -104,7 +104,7 @@ export class EndedUnits {
           units.put({ ...storedUnit.value, ended: { ...finalState, machine } }, unit),
         ]
     const then = autoRemoves
-      ? destroyOperations(this.#context, unit, autoRemovalText(state))
+      ? destroyOperations(this.#context, storedUnit.value, autoRemovalText(state))
       : marks
     const compare = [
       unchanged(storedPlacement.key, storedPlacement),

@@ -589,7 +589,7 @@ export async function decideDestroy(
   return {
     value: toResponse({ ...found.value, desired: 'inactive' }, kind),
     compare: [unchanged(found.key, found)],
-    then: destroyOperations(context, name, `${name} was destroyed`),
+    then: destroyOperations(context, found.value, `${name} was destroyed`),
   }
 }
 

@@ -33,7 +33,6 @@ const ls = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const response = await node.listAlerts()
-    await node.learnNames()
     printList(args, response, columns(args.environment.wallMs()), response.alerts, 'no alert fires')
   },
 })

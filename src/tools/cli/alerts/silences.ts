@@ -72,7 +72,6 @@ const ls = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const response = await node.listSilences()
-    await node.learnNames()
     const emptyMessage = 'no alert is silenced'
     printList(args, response, columns(args.environment.wallMs()), response.silences, emptyMessage)
   },

@@ -109,7 +109,6 @@ const ls = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const response = await node.listAutoscalers()
-    await node.learnNames()
     const emptyMessage = 'there are no autoscalers\nnext: jangada service autoscale set --help'
     printList(args, response, columns, response.autoscalers, emptyMessage)
   },

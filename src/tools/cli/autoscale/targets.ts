@@ -22,11 +22,7 @@ export const targetPositional = {
 /** The template name for `web@`, `shop-web` or `shop/web`. It is also the autoscaler's name. Throws JGD_USAGE. */
 export async function templateOf(node: NodeClient, target: string): Promise<string> {
   const [, project, service] = /^([\w-]+)\/([\w.-]+)$/.exec(target) ?? []
-  if (project !== undefined && service !== undefined) {
-    const name = templateOfService(project, service)
-    await node.learnNames([{ name, project }])
-    return name
-  }
+  if (project !== undefined && service !== undefined) return templateOfService(project, service)
   const [word = target] = await translateNames(node, [target], {
     service: 'template',
     mayBeGone: true,

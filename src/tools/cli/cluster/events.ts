@@ -46,7 +46,7 @@ export const events = defineCommand({
           type: 'boolean',
           describe: 'Keep printing new events, one line each',
         },
-        unit: text("Only events about this unit, or a pattern such as 'web@*'"),
+        unit: text("Only events about this project, service or unit, or a pattern such as 'web@*'"),
         machine: text('Only events about this machine'),
         lines: {
           alias: 'n',
@@ -73,12 +73,11 @@ export const events = defineCommand({
     if (follow && args.fields !== undefined)
       throw usageError('--fields and --follow exclude each other')
     const node = openNode(args)
-    const unit = args.unit === undefined ? undefined : await unitPattern(node, args.unit)
+    const unit = args.unit === undefined ? undefined : await unitPatterns(node, args.unit)
     const filter = { unit, machine }
     const since = timeOf('--since', args.since, environment.wallMs())
     const limit = args.lines ?? (since === undefined ? eventsDefault : eventsMax)
     const response = await node.listEvents({ limit, since, ...filter })
-    await node.learnNames()
     if (args.lines === undefined && response.events.length === eventsMax) {
       environment.stderr(
         `jangada: only the latest ${eventsMax} events are shown; --unit and --machine find earlier ones\n`,
@@ -92,19 +91,14 @@ export const events = defineCommand({
   },
 })
 
-async function unitPattern(node: NodeClient, word: string): Promise<string> {
-  const names = fullNames(
-    await translateNames(node, [word], { service: 'instances', mayBeGone: true }),
-  )
-  const [name, second] = names
-  if (name !== undefined && second === undefined) return name
-  throw usageError('--unit takes one name', "use a pattern for several units, such as 'web@*'")
+async function unitPatterns(node: NodeClient, word: string): Promise<string[]> {
+  return fullNames(await translateNames(node, [word], { service: 'instances', mayBeGone: true }))
 }
 
 /** Runs until the user interrupts the command. */
 async function followEvents(
   args: GlobalArguments,
-  filter: { readonly unit: string | undefined; readonly machine: string | undefined },
+  filter: { readonly unit: string[] | undefined; readonly machine: string | undefined },
   revision: number,
 ): Promise<void> {
   const { environment } = args
@@ -117,7 +111,7 @@ async function followEvents(
       const chunks = await node.watchEvents({ ...filter, after })
       for await (const { data } of readEvents(chunks)) {
         const batch = JSON.parse(data) as EventBatch
-        if (batch.events.some(({ kind }) => kind === 'project.deployed')) await node.learnNames()
+        await node.learnNamesIn(data)
         printEach(args, batch.events)
         after = batch.revision
         isDisconnected = false

@@ -10,6 +10,7 @@ import { type Column, printJson, printResult, printList } from '../output.ts'
 import { certificate } from './certificate.ts'
 import { prompt } from './prompt.ts'
 import { registry } from './registry.ts'
+import { permittedUnits } from '../units/unit-names.ts'
 
 /**
  * The API has the same limit. It is checked here too, so that this program does not read a huge file or an
@@ -51,14 +52,16 @@ const set = defineCommand({
           'with their own update settings. The cluster stores the value encrypted and never shows it.',
       ),
   handler: async (args) => {
-    const { environment, name, file, units: allowed, restart, json, setExitCode } = args
+    const { environment, name, file, units, restart, json, setExitCode } = args
+    const node = openNode(args)
+    const allowed = units && (await permittedUnits(node, units))
     const value = await readValue(args, name, file)
     if (value === undefined) {
       setExitCode(interruptedCode)
       return
     }
     const body = { value: toBase64(value), encoding: 'base64', allowed, restart } as const
-    const row = await openNode(args).setSecret(name, body)
+    const row = await node.setSecret(name, body)
     if (json) printJson(environment, row)
     else if (!row.isValueChanged) environment.printLines([`Secret ${name} already has this value`])
     else {
@@ -136,7 +139,8 @@ const allow = defineCommand({
       .epilogue('Running units are not affected until they start again.'),
   handler: async (args) => {
     const { name, units } = args
-    const row = await openNode(args).setSecret(name, { allowed: units })
+    const node = openNode(args)
+    const row = await node.setSecret(name, { allowed: await permittedUnits(node, units) })
     printResult(args, row, `Units that may use ${name}: ${allowedText(row)}\n`)
   },
 })
@@ -161,7 +165,7 @@ const allowedText = ({ allowed }: SecretRow): string => allowed?.join(' ') ?? 'a
 const columns = (nowMs: number): readonly Column<SecretRow>[] => [
   { name: 'secret', cell: ({ name }) => name },
   { name: 'changed', cell: ({ changedMs }) => agoText(changedMs, nowMs) },
-  { name: 'allowed', cell: allowedText },
+  { name: 'allowed', isVerbatim: true, cell: allowedText },
   { name: 'units', cell: ({ units }) => units.join(' ') },
   { name: 'kept', cell: ({ keptFor }) => keptFor.join(' ') },
 ]

@@ -49,7 +49,6 @@ export const status = defineCommand({
     if (units.length > 0) return printUnitStatus(args, units, lines)
     const node = openNode(args)
     const report = await readStatus(node, !args.json)
-    await node.learnNames(report.services)
     printResult(args, report, clusterLines(report, environment.wallMs()))
   },
 })

@@ -4,11 +4,12 @@ import { permissionsText } from '../../../core/trust/token-limits.ts'
 import type { TokenRow, UserRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, repeatableText, wholeNumber, words } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { joinLine } from './start-node.ts'
+import { permittedUnits } from '../units/unit-names.ts'
 
 const scopes = ['machine', 'monitor', 'read', 'deploy', 'admin'] as const
 const highestRoles = ['worker', 'voter'] as const
@@ -30,15 +31,18 @@ export const permissionsOptions = {
 } as const
 
 /** The options as the API expects them. */
-export const requestedPermissions = ({
-  privileged,
-  'host-units': hostUnits,
-  units,
-  machines,
-}: InferredOptionTypes<typeof permissionsOptions>): Readonly<Record<string, unknown>> => ({
+export const requestedPermissions = async (
+  node: NodeClient,
+  {
+    privileged,
+    'host-units': hostUnits,
+    units,
+    machines,
+  }: InferredOptionTypes<typeof permissionsOptions>,
+): Promise<Readonly<Record<string, unknown>>> => ({
   ...(privileged !== undefined && { privileged }),
   ...(hostUnits !== undefined && { hostUnits }),
-  ...(units && { units }),
+  ...(units && { units: await permittedUnits(node, units) }),
   ...(machines && { machines: valuesByLabel(machines) }),
 })
 
@@ -84,7 +88,7 @@ const add = defineCommand({
     }
     const node = openNode(args)
     const token = await node.createToken({
-      ...requestedPermissions(args),
+      ...(await requestedPermissions(node, args)),
       ...(args.project !== undefined && { project: args.project }),
       // The API calls the scope `role`.
       role: scope,

@@ -59,7 +59,7 @@ const add = defineCommand({
     let user: UserCreated
     try {
       user = await openNode(args).addUser({
-        ...requestedPermissions(args),
+        ...(await requestedPermissions(openNode(args), args)),
         name,
         ttlMs,
         csrPem,

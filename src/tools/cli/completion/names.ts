@@ -1,7 +1,7 @@
 /** The names that completion offers: those of units, machines, projects, jobs, schedules, services and contexts. */
 import { assertNever } from '../../../base/assert.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
-import { type ProjectArguments, readProject, readRevision } from '../compose/project.ts'
+import { type ProjectArguments, serviceNamesOf } from '../compose/project.ts'
 import { contextNames } from '../contexts/saved-contexts.ts'
 import { openNode } from '../node-client.ts'
 import type { ValueKind } from '../options.ts'
@@ -29,7 +29,7 @@ export async function readNames(
     },
     setExitCode: () => undefined,
     shared: {},
-    json: undefined,
+    json: true,
     token: undefined,
     context: last('context'),
     endpoint: last('endpoint'),
@@ -60,9 +60,7 @@ async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<re
     case 'jobs':
       return (await node.listJobs()).jobs.map(nameOf)
     case 'services':
-      return args['project-name'] === undefined || args.file !== undefined
-        ? servicesInFile(args)
-        : (await readRevision(node, args['project-name'])).services.map(nameOf)
+      return serviceNamesOf(args)
     case 'contexts':
       return contextNames(args.environment.configFiles)
     // The shell lists these itself.
@@ -75,8 +73,3 @@ async function requestNames(args: ProjectArguments, kind: ValueKind): Promise<re
 }
 
 const nameOf = ({ name }: { readonly name: string }): string => name
-
-async function servicesInFile(args: ProjectArguments): Promise<readonly string[]> {
-  const services = (await readProject(args)).loaded.root.entries.get('services')
-  return services?.kind === 'mapping' ? [...services.entries.keys()] : []
-}

@@ -10,6 +10,7 @@ import { ls, ps } from './ps.ts'
 import { history, rollback } from './rollback.ts'
 import { run } from './run.ts'
 import { scale } from './scale.ts'
+import { takingShownNames } from './service-names.ts'
 import { down, restart, start, stop } from './stop.ts'
 import { up } from './up.ts'
 
@@ -33,8 +34,10 @@ export const compose: CommandModule = {
   builder: (yargs) =>
     yargs
       .options({ ...projectOptions, ...cosmeticOptions })
-      .command([up, down, ps, logs, exec, run, job, stop, start, restart])
-      .command([scale, history, rollback, config, ls])
+      .command(
+        [up, down, ps, logs, exec, run, job, stop, start, restart, scale].map(takingShownNames),
+      )
+      .command([history, rollback, takingShownNames(config), ls])
       .command(Object.entries(replacedCommands).map(unsupportedCommand))
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,

@@ -8,7 +8,7 @@ import { problemText, Report } from '../../../core/compose/values.ts'
 import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import type { ProjectFiles } from '../../../ports/files/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
-import type { NodeClient } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
 
@@ -92,7 +92,9 @@ function withInput(files: ProjectFiles, input: Uint8Array): ProjectFiles {
 export async function readProject(args: ProjectArguments): Promise<LocalProject> {
   const { file: named = [] } = args
   const onDisk = await args.environment.projectFiles()
-  const files = named.includes('-') ? withInput(onDisk, await readInput(args)) : onDisk
+  if (named.includes('-')) args.shared.composeInput ??= readInput(args)
+  const input = await args.shared.composeInput
+  const files = input === undefined ? onDisk : withInput(onDisk, input)
   const report = new Report()
   const options = {
     files: named.map((file) => (file === '-' ? inputName : file)),
@@ -114,12 +116,26 @@ export async function readProject(args: ProjectArguments): Promise<LocalProject>
  * not matter here.
  */
 export async function projectNameOf(args: ProjectArguments): Promise<string> {
-  if (args['project-name'] !== undefined) return args['project-name']
+  const name = args['project-name'] ?? (await projectNameInFile(args))
+  args.environment.names.assumeProject(name)
+  return name
+}
+
+async function projectNameInFile(args: ProjectArguments): Promise<string> {
   const { name, nameError } = (await readProject(args)).loaded
   if (nameError === undefined) return name
   throw new JangadaError('JGD_COMPOSE_INVALID', problemText(nameError), {
     hint: 'correct this, or name the project with --project-name',
   })
+}
+
+/** The services in the file, or the deployed ones if the command names only the project. */
+export async function serviceNamesOf(args: ProjectArguments): Promise<readonly string[]> {
+  const project = args['project-name']
+  if (project !== undefined && args.file === undefined)
+    return (await readRevision(openNode(args), project)).services.map(({ name }) => name)
+  const services = (await readProject(args)).loaded.root.entries.get('services')
+  return services?.kind === 'mapping' ? [...services.entries.keys()] : []
 }
 
 /** Prints the warnings. Throws JGD_COMPOSE_INVALID with all errors. */
@@ -141,10 +157,7 @@ export const readRevision = (
 /** Rejects with JGD_NOT_FOUND. */
 export async function readState(node: NodeClient, project: string): Promise<ProjectRow> {
   const [row] = (await node.listProjects({ name: project })).projects
-  if (row !== undefined) {
-    await node.learnNames(row.services)
-    return row
-  }
+  if (row !== undefined) return row
   throw new JangadaError('JGD_NOT_FOUND', `the project ${project} does not exist`, {
     hint: '"jangada compose ls" lists the projects; "jangada compose up" creates one',
   })

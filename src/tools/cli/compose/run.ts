@@ -83,9 +83,9 @@ const runOptions = {
   detach: {
     alias: 'd',
     type: 'boolean',
-    describe: 'Start the command in the background, and print the name of its unit',
+    describe: 'Start the command in the background, and print the name of its container',
   },
-  name: text('Name the unit PROJECT-NAME@1.service'),
+  name: text('Name the container PROJECT-NAME-1'),
   env: {
     alias: 'e',
     ...repeatableText('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),

@@ -232,6 +232,7 @@ export async function planForCluster(
   const node = openNode(args)
   const { loaded: written, files, report } = await readProject(args)
   if (report.errors.length > 0) requireValid(environment, report)
+  environment.names.assumeProject(written.name)
   const current = await node.getProjectInputs(written.name)
   const loaded = withImageOptions(written, args, current.services)
   const planOptions = {

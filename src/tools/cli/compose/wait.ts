@@ -124,7 +124,6 @@ async function waitUntilReady(
     const askedMs = environment.monotonicMs()
     const status = known ?? (await progress.read(() => node.getProjectStatus(project, query)))
     const { project: state, verdict } = status
-    await node.learnNames(state.services)
     const { rollbackCause, restores } =
       state.history.find(({ number }) => number === response.number + 1) ?? {}
     if (rollbackCause !== undefined && !isRolledBack) {

@@ -2468,6 +2468,18 @@ export interface MoveResponse {
   forMs: number
 }
 
+/** The names of services. */
+export interface NamesResponse {
+  services: readonly {
+    /** The name of the template, or of the unit if it has none. */
+    name: string
+    /** The Compose project to which it belongs. */
+    project?: string
+    /** It has only the container of one `compose run`. */
+    isOneOff?: true
+  }[]
+}
+
 /** The resources that a unit reserves on its machine. */
 export interface Needs {
   memoryBytes: number
@@ -5711,6 +5723,16 @@ export abstract class Operations {
     })
   }
 
+  /** Lists the names of all services, with their projects. */
+  listNames(
+    query?: Loose<{
+      /** Also list the removed services of projects. This reads all events. */
+      removed?: boolean
+    }>,
+  ): Promise<NamesResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/names`, query })
+  }
+
   /** Gives an earlier file to a single unit, or to a template and its instances. */
   rollBackUnit(name: string, body?: Loose<RollBackUnitRequest>): Promise<RollbackResponse> {
     return this.requestJson({
@@ -6240,11 +6262,10 @@ export abstract class Operations {
   listEvents(
     query?: Loose<{
       /**
-       * Only events about this unit: a full name, or a pattern such as `web@*`.
-       * @minLength 1
-       * @maxLength 256
+       * Only events about this unit: a full name, or a pattern such as `web@*`. Names and patterns of the form `web@*.service` may be repeated.
+       * @maxItems 200
        */
-      unit?: string
+      unit?: readonly string[]
       /**
        * Only events about this machine: its name, its id or a prefix of its id.
        * @minLength 1
@@ -6274,11 +6295,10 @@ export abstract class Operations {
   watchEvents(
     query?: Loose<{
       /**
-       * Only events about this unit: a full name, or a pattern such as `web@*`.
-       * @minLength 1
-       * @maxLength 256
+       * Only events about this unit: a full name, or a pattern such as `web@*`. Names and patterns of the form `web@*.service` may be repeated.
+       * @maxItems 200
        */
-      unit?: string
+      unit?: readonly string[]
       /**
        * Only events about this machine: its name, its id or a prefix of its id.
        * @minLength 1

@@ -14,7 +14,7 @@ import { completes, duration, durationMs, text, wholeNumber } from '../options.t
 import type { CommandOutput } from '../output-filter.ts'
 import { readUnitFile } from '../text-file.ts'
 import { pollMs } from '../unit-changes/options.ts'
-import { unitOfFile } from '../units/unit-names.ts'
+import { resolveUnit, unitOfFile } from '../units/unit-names.ts'
 import { tableUpload } from './table-file.ts'
 
 /** The leader removes a job within this time. */
@@ -117,9 +117,11 @@ export async function readJobFile(args: GlobalArguments, word: string): Promise<
     const file = await readUnitFile(args.environment, fileName)
     if (file !== undefined) return { file, fileName, name }
   }
-  for (const fileName of word.includes('/') ? [] : candidates) {
+  if (!word.includes('/')) {
+    const node = openNode(args)
+    const fileName = await resolveUnit(node, word, { service: 'file', mayBeGone: true })
     try {
-      const { file } = await openNode(args).getUnit(fileName)
+      const { file } = await node.getUnit(fileName)
       return { file, fileName, fromUnit: fileName, name }
     } catch (error) {
       if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error

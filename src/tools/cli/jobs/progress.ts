@@ -69,13 +69,13 @@ export class ProgressLine {
   }
 
   show(text: string): void {
-    const { stderr, unfiltered, monotonicMs, isOutputTty, terminal } = this.#environment
+    const { stderr, unfiltered, monotonicMs, isOutputTty, terminal, names } = this.#environment
     if (text === this.#text) return
     if (this.#canOverwriteLine) {
       // Truncate the text to the terminal's width. If it wrapped, the carriage return could overwrite only its last
       // part.
       const width = ((isOutputTty && terminal.size().columns) || columnsDefault) - 1
-      const shown = escapeControlCharacters(text).slice(0, width)
+      const shown = escapeControlCharacters(names.shown(text)).slice(0, width)
       if (shown !== this.#text) unfiltered.stderr(`\r${shown.padEnd(this.#text.length)}`)
       this.#text = shown
     } else if (monotonicMs() >= this.#printedMs + plainLineEveryMs) {

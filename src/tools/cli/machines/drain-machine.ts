@@ -70,7 +70,6 @@ export async function waitForDrain(
   const { environment, json = false } = args
   const { monotonicMs, sleep, signal } = environment
   const node = openNode(args)
-  await node.learnNames()
   const line = new ProgressLine(environment)
   const print = (text: string): void => {
     line.clear()

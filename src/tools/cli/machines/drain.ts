@@ -35,7 +35,6 @@ export const drain = defineCommand({
   handler: async (args) => {
     const { environment, machine, block, json, setExitCode } = args
     const node = openNode(args)
-    await node.learnNames()
     const begun = await requestDrain(args, machine)
     const { id, name } = begun
     const hasSucceeded = !block || (await waitForDrain(args, begun))

@@ -50,7 +50,6 @@ export const rebalance = defineCommand({
   handler: async (args) => {
     const { environment, apply, max, json, setExitCode } = args
     const node = openNode(args)
-    await node.learnNames()
     const response = await node.planRebalance({ max })
     if (!apply) {
       if (json) printJson(environment, response)

@@ -101,7 +101,6 @@ const progressText = ({ step, bytes }: BackupTaskRow): string =>
 /** Begins a task, and resolves with it when it has ended. */
 async function awaitTask(args: GlobalArguments, source: BackupSource, request: Request) {
   const node = openNode(args)
-  await node.learnNames()
   const { id } = await node.startBackupTask({ source, request })
   const read = async (): Promise<BackupTaskRow> => {
     const { task } = await node.getBackupStatus()
@@ -183,7 +182,6 @@ const add = defineCommand({
     const settings = { cron, timeZone, keep, volumes, excluded }
     const added = await node.addBackupTarget({ source, settings })
     args.environment.stderr(cronWarnings(cron).map((reason) => `warning: ${reason}`))
-    await node.learnNames()
     printResult(args, added, addedLines(added))
   },
 })
@@ -208,7 +206,6 @@ async function listOne(args: GlobalArguments, source: BackupSource) {
   const { url } = source
   const node = openNode(args)
   const { backups, unreadable } = await node.listBackups({ source })
-  await node.learnNames()
   if (unreadable.length > 0) {
     args.environment.stderr(
       `warning: the list may lack backups, because these snapshots of ${url} cannot be read: ${listNames(unreadable)}\n`,

@@ -47,7 +47,11 @@ export async function printLogs(
   environment.whenOutputCloses('exit')
   const printer = new LogPrinter(environment, format)
   try {
-    for await (const records of readLogs(node, query)) await printer.print(records)
+    for await (const records of readLogs(node, query)) {
+      const notices = records.filter(({ kind }) => kind !== 'line' && kind !== 'start')
+      await node.learnNamesIn(JSON.stringify(notices))
+      await printer.print(records)
+    }
   } catch (error) {
     if (query.follow !== true || !environment.signal.aborted) throw error
   }

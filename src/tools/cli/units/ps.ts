@@ -157,7 +157,6 @@ export const ps = defineCommand({
       names.length > 0
         ? await chooseServices(node, response.services, names)
         : response.services.filter(({ phase }) => all || phase !== 'stopped')
-    await node.learnNames(response.services)
     if (args.json) return printJson(environment, { ...response, services })
     if (names.length > 0) {
       const units = services.flatMap((service) => service.units ?? [])

@@ -7,7 +7,7 @@ import { type Column, printJson, printTable } from '../output.ts'
 import { allOption, withoutJobInstances } from './job-instances.ts'
 
 const columns: readonly Column<UnitFileRow>[] = [
-  { name: 'unit', cell: ({ name }) => name },
+  { name: 'unit', isVerbatim: true, cell: ({ name }) => name },
   { name: 'hash', cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)) },
   { name: 'dstate', cell: ({ desired }) => desired },
   { name: 'state', cell: ({ state, isGlobal }) => (isGlobal ? '-' : state) },

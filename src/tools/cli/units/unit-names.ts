@@ -9,6 +9,7 @@ import { shortNameOf } from '../../../base/units/container-name.ts'
 import { KnownNames, type Meaning } from '../../../core/units/name-meanings.ts'
 import { assertNever } from '../../../base/assert.ts'
 import { listNames } from '../../../base/text/text.ts'
+import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 
 /** The positional argument of commands that take units. */
 export const unitsPositional = {
@@ -47,8 +48,9 @@ interface NameOptions {
   /**
    * What the name of a service with replicas, such as `shop-web`, means to the command. `file`: the template, or the
    * instances for a project, which has no templates. `nothing`: the command does not change many units for one word.
+   * `permission`: the instances, but only for a project.
    */
-  readonly service?: 'template' | 'instances' | 'file' | 'nothing'
+  readonly service?: 'template' | 'instances' | 'file' | 'permission' | 'nothing'
   /** The command also takes the name of a unit that does not exist. */
   readonly mayBeGone?: boolean
 }
@@ -72,33 +74,37 @@ export async function translateNames(
 ): Promise<readonly string[]> {
   if (!words.some(mayBeShort)) return words
   const needsUnits = service !== 'nothing' || words.some(mayBeContainer)
-  const { known, services, isComplete } = await readKnownNames(node, words, needsUnits)
-  const names = words.flatMap((word) => {
+  const { known, isComplete } = await readKnownNames(node, needsUnits)
+  const isUnknown = (word: string) => mayBeShort(word) && known.meaningsOf(word).length === 0
+  const readsPast = mayBeGone && (service === 'instances' || service === 'template')
+  const past = readsPast && words.some(isUnknown) ? await node.readNames({ removed: true }) : []
+  const removed = new KnownNames(past, [])
+  return words.flatMap((word) => {
     if (!mayBeShort(word)) return word
-    const meaning = onlyMeaningOf(known, word)
-    if (meaning !== undefined) return unitsOf(known, meaning, service) ?? word
+    const meaning = onlyMeaningOf(known, word) ?? onlyMeaningOf(removed, word)
+    if (meaning !== undefined) return unitsOf(known, meaning, { service, mayBeGone })
     const nearest = isComplete && !mayBeGone ? known.nearestTo(word) : undefined
     if (nearest === undefined) return word
     throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${withServiceSuffix(word)} does not exist`, {
       hint: `did you mean ${nearest}? To list the names: jangada ps --all`,
     })
   })
-  // Not earlier, because the candidates of an ambiguous word would all be printed as that word.
-  await node.learnNames(services)
-  return names
 }
 
+/** For the lists of units that a secret, a token or a user is limited to. */
+export const permittedUnits = async (
+  node: NodeClient,
+  words: readonly string[],
+): Promise<string[]> => [
+  ...(await translateNames(node, words, { service: 'permission', mayBeGone: true })),
+]
+
 /** The node lists only what the caller may see. The list of units is slow in a large cluster. */
-async function readKnownNames(node: NodeClient, words: readonly string[], needsUnits: boolean) {
-  const services = (await node.listServices().catch(ignoreRefusal))?.services ?? []
-  // A unit may have the name of a project.
-  const namesProject = services.some(
-    ({ project }) => project !== undefined && words.includes(project),
-  )
-  const listed =
-    needsUnits || namesProject ? await node.listUnitFiles().catch(ignoreRefusal) : undefined
+async function readKnownNames(node: NodeClient, needsUnits: boolean) {
+  const services = await node.readNames()
+  const listed = needsUnits ? await node.listUnitFiles().catch(ignoreRefusal) : undefined
   const known = new KnownNames(services, listed?.unitFiles ?? [])
-  return { known, services, isComplete: listed !== undefined }
+  return { known, isComplete: listed !== undefined }
 }
 
 function onlyMeaningOf(known: KnownNames, word: string): Meaning | undefined {
@@ -111,26 +117,46 @@ function onlyMeaningOf(known: KnownNames, word: string): Meaning | undefined {
 const projectHint = (project: string): string =>
   `name containers from "jangada ps ${project}", or change the project: jangada compose --help`
 
-/** Undefined if the word means nothing to the command. */
+/** Throws JGD_USAGE for a meaning that the command does not take. */
 function unitsOf(
   known: KnownNames,
   meaning: Meaning,
-  service: NameOptions['service'],
-): readonly string[] | undefined {
+  { service, mayBeGone }: Required<NameOptions>,
+): readonly string[] {
   const { name } = meaning
   switch (meaning.kind) {
     case 'unit':
+      // The instance `web@1` must not get what may be meant for a later unit `web-1`.
+      if (service === 'permission' && name.includes('@') && !known.find(serviceOf(name))?.project) {
+        throw usageError(
+          `${shortNameOf(name)} is an instance of a template`,
+          `write its whole name: ${name}`,
+        )
+      }
       return [name]
     case 'service':
+      if (known.find(name)?.isOneOff) return replicaNames(name, 1)
       if (service === 'instances') return [instancesOf(name)]
       if (service === 'template') return [name]
-      if (meaning.project === undefined) return service === 'file' ? [name] : undefined
-      if (service === 'file') return [instancesOf(name)]
+      if (meaning.project === undefined) {
+        if (service === 'file') return [name]
+        throw usageError(
+          `${shortNameOf(name)} is a template`,
+          `name its instances with '${instancesOf(name)}', or the template with ${name}`,
+        )
+      }
+      if (service !== 'nothing') return [instancesOf(name)]
       throw usageError(
         `${shortNameOf(name)} is a service of the project ${meaning.project}`,
         projectHint(meaning.project),
       )
     case 'project': {
+      if (service === 'permission') {
+        throw usageError(
+          `${name} is a project`,
+          `use project/${name} for a secret, --project ${name} for a token, or ${name}.service for a unit`,
+        )
+      }
       if (service === 'template' || service === 'nothing') {
         throw usageError(
           `${name} is a project, with the services ${listNames(meaning.services.map(shortNameOf))}`,
@@ -138,7 +164,7 @@ function unitsOf(
         )
       }
       // A pattern that matches no unit is an error, and a scheduled service has none.
-      const withUnits = meaning.services.filter((each) => known.hasUnits(each))
+      const withUnits = meaning.services.filter((each) => mayBeGone || known.hasUnits(each))
       return (withUnits.length > 0 ? withUnits : meaning.services).map(instancesOf)
     }
     default:
@@ -194,19 +220,17 @@ export async function resolvePatterns(
   environment: Pick<CliEnvironment, 'readFile'>,
   words: readonly string[],
 ): Promise<string[]> {
-  const { known, services } = words.some(mayBeContainer)
-    ? await readKnownNames(node, words, true)
-    : {}
+  const isFile = async (path: string) => (await environment.readFile(path)) !== undefined
+  const short: string[] = []
+  for (const word of words.filter(mayBeShort)) {
+    if (!(await isFile(withServiceSuffix(word)))) short.push(word)
+  }
+  // With these options, each word has one translation.
+  const translated = await translateNames(node, short, { service: 'nothing' })
   const resolved = words.map(async (word) => {
-    const isShort = known !== undefined && mayBeContainer(word)
-    if (!isShort && (!isPattern(word) || word.includes('/'))) return [word]
-    const file = isShort ? withServiceSuffix(word) : word
-    if ((await environment.readFile(file)) !== undefined) return [word]
-    if (!isShort) return resolveUnits(node, [word])
-    const meaning = onlyMeaningOf(known, word)
-    return (meaning && unitsOf(known, meaning, 'nothing')) ?? [word]
+    if (isPattern(word) && !word.includes('/') && !(await isFile(word)))
+      return resolveUnits(node, [word])
+    return translated[short.indexOf(word)] ?? word
   })
-  const names = (await Promise.all(resolved)).flat()
-  if (services !== undefined) await node.learnNames(services)
-  return names
+  return (await Promise.all(resolved)).flat()
 }

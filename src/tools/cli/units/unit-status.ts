@@ -27,7 +27,6 @@ export async function printUnitStatus(
     printJson(environment, { units })
     return
   }
-  await node.learnNames()
   for (const [at, unit] of units.entries()) {
     if (at > 0) environment.printLines('\n')
     environment.printLines(unitLines(unit))

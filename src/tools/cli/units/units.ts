@@ -7,10 +7,9 @@ import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { allOption, withoutJobInstances } from './job-instances.ts'
 import { stateColour } from './unit-row.ts'
-import { readableImageName } from '../../../base/units/blobs.ts'
 
 const columns: readonly Column<UnitRow>[] = [
-  { name: 'unit', cell: ({ name }) => name },
+  { name: 'unit', isVerbatim: true, cell: ({ name }) => name },
   {
     name: 'machine',
     cell: ({ machine, machineAddress }, full) => machineText(machine, machineAddress, { full }),
@@ -22,7 +21,7 @@ const columns: readonly Column<UnitRow>[] = [
   { name: 'host', cell: ({ machineName }) => machineName ?? '' },
   { name: 'restarts', isExtra: true, cell: ({ restarts }) => String(restarts) },
   { name: 'hash', isExtra: true, cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)) },
-  { name: 'image', isExtra: true, cell: ({ image }) => readableImageName(image ?? '') },
+  { name: 'image', isExtra: true, cell: ({ image }) => image ?? '' },
   { name: 'digest', isExtra: true, cell: ({ imageDigest }, full) => digestText(imageDigest, full) },
   { name: 'message', isExtra: true, cell: ({ message }) => message },
 ]

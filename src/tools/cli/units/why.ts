@@ -42,7 +42,6 @@ export const why = defineCommand({
       printJson(environment, responses.length === 1 ? responses[0] : { units: responses })
       return
     }
-    await node.learnNames()
     for (const [at, { desired, machines }] of responses.entries()) {
       const name = names[at] ?? ''
       if (responses.length > 1) environment.printLines([...(at === 0 ? [] : ['']), name])

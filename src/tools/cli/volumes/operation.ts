@@ -85,7 +85,6 @@ type Begun = Pick<VolumeOperationRow, 'id'> & Pick<VolumePlan, 'units'>
 export async function begin(args: VolumeArguments, query: OperationQuery): Promise<Begun> {
   const { environment, volume, json } = args
   const node = openNode(args)
-  await node.learnNames()
   const plan = await node.planVolumeOperation(volume, query)
   if (!json) environment.printLines(planLines(plan))
   if (plan.kind === 'failover' || (plan.kind === 'export' && plan.units.length > 0))

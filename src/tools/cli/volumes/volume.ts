@@ -109,7 +109,6 @@ const ls = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const response = await node.listVolumes()
-    await node.learnNames()
     if (args.json) return printJson(args.environment, response)
     printTable(args, columns(args.environment.wallMs()), response.volumes, 'no named volumes')
     const notes = args.legend && args.fields === undefined ? notesOf(response) : []

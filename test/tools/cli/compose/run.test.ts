@@ -65,7 +65,7 @@ t.test('"run -d" leaves its container running, unless the start fails', async (t
   )
   write(web, db)
   const { code, out } = await compose('run -d web sleep 9')
-  t.match({ code, out }, { code: 0, out: /^shop-web-run-\w+@1\.service\n$/ })
+  t.match({ code, out }, { code: 0, out: /^shop-web-run-\w+-1\n$/ })
   t.same(commands, [{ isDetached: true }])
   t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it runs only once')
   t.match(await compose('run -d db'), { code: 1, out: /^$/ })
@@ -117,7 +117,7 @@ t.test('"run --name" never takes over or removes a unit that it did not create',
   t.match(await compose('run --name db web'), { code: 2, err: /db is the name of a service/ })
   t.match(await compose('run --name a@b web'), { code: 2, err: /only letters/ })
   t.has(await compose('run --name debug web'), { code: 0 })
-  t.has(await compose('run -d --name debug web'), { code: 0, out: 'shop-debug@1.service\n' })
+  t.has(await compose('run -d --name debug web'), { code: 0, out: 'shop-debug-1\n' })
   t.match(await compose('run --name debug web'), { code: 1, err: /exists[^]*jangada destroy/ })
 
   let other: Promise<unknown> | undefined

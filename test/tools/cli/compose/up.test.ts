@@ -225,15 +225,15 @@ t.test('"secret set" restarts only the services with that external secret or con
   t.equal(await set('rules', 'one'), 'Secret rules already has this value\n')
   t.same(await replaced(), [])
 
-  t.match(await set('api-key', 'two'), /restarts .*: shop-web@1\.service\n/)
-  t.match(await set('rules', 'two'), /restarts .*: shop-proxy@1\.service\n/)
+  t.match(await set('api-key', 'two'), /restarts .*: shop-web-1\n/)
+  t.match(await set('rules', 'two'), /restarts .*: shop-proxy-1\n/)
   t.same(await replaced(), [], '"up" does not restart them again')
   await compose('up --force-recreate')
   t.same(await replaced(), [])
 
   await jangada('secret rm api-key --force')
   t.same(await replaced(), [], 'no container is replaced while the secret is missing')
-  t.match(await set('api-key', 'three'), /restarts .*: shop-web@1\.service\n/)
+  t.match(await set('api-key', 'three'), /restarts .*: shop-web-1\n/)
 })
 
 t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {

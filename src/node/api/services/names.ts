@@ -1,0 +1,77 @@
+/** Tells clients which services belong to projects, so that they can print and read Compose's names. */
+import * as Type from 'typebox'
+import { serviceOf } from '../../../base/units/services.ts'
+import { revisions, services } from '../../../core/records/keyspace.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import { isTemplate } from '../../../core/units/names.ts'
+import { readEvents } from '../../cluster-state/events.ts'
+import { listAll, listRecords } from '../../cluster-state/follow.ts'
+import { type RecordReader, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { readUnit } from '../../cluster-state/units.ts'
+import { readUnitVisibility } from '../../workloads/permissions.ts'
+import type { ApiContext } from '../context.ts'
+import { boolean } from '../fields.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
+import { namesResponseSchema, type ServiceName } from './response-schemas.ts'
+
+export const namesRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/v1/names',
+    access: 'monitor',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'listNames',
+      summary: 'Lists the names of all services, with their projects',
+      querystring: Type.Object({
+        removed: Type.Optional(
+          boolean('Also list the removed services of projects. This reads all events.'),
+        ),
+      }),
+      responses: { 200: namesResponseSchema },
+    },
+    handler: async ({ query, caller }) => {
+      const store = timeSlicedReader(context)
+      const deployed = query.removed ? await readEverDeployed(store) : []
+      const all = [...deployed, ...(await readCurrent(store))]
+      const latest = new Map(all.map((service) => [service.name, service]))
+      const names = [...latest.keys()]
+      const { isVisible } = await readUnitVisibility(store, permissionsOf(caller), names)
+      return { services: [...latest.values()].filter(({ name }) => isVisible(name)) }
+    },
+  })
+
+async function readCurrent(store: RecordReader): Promise<readonly ServiceName[]> {
+  const found = new Map<string, ServiceName>()
+  for (const { value } of await listRecords(store, services, 'local')) {
+    if (value.kind === 'counted')
+      found.set(value.name, { name: value.name, project: value.project })
+  }
+  // Every service has a revision, and there are far fewer of them than of units.
+  const { items } = await listAll(store, revisions.range, 'local', { keysOnly: true })
+  for (const { key } of items) {
+    const [name] = revisions.partsOf(key)
+    if (!found.has(name)) found.set(name, (await readOneOff(store, name)) ?? { name })
+  }
+  return [...found.values()]
+}
+
+/** The container of `compose run` is the first instance of its own service. */
+async function readOneOff(store: RecordReader, name: string): Promise<ServiceName | undefined> {
+  const unit = isTemplate(name) ? await readUnit(store, name.replace('@', '@1')) : undefined
+  if (unit === undefined) return undefined
+  const { project, isOneOff } = unitFileOf(unit.value)
+  return project !== undefined && isOneOff ? { name, project, isOneOff } : undefined
+}
+
+const isAboutProject = ({ project }: EventRecord): boolean => project !== undefined
+
+async function readEverDeployed(store: RecordReader): Promise<readonly ServiceName[]> {
+  const { events } = await readEvents(store, Infinity, { matches: isAboutProject })
+  return events.flatMap(({ kind, project = '', unit, units = [] }): readonly ServiceName[] =>
+    kind === 'unit.destroyed'
+      ? [{ name: serviceOf(unit), project, isOneOff: true }]
+      : units.map((name) => ({ name, project })),
+  )
+}
