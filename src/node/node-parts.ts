@@ -165,6 +165,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
     machines: core.machines,
     address: () => core.address,
     memberId: () => core.memberId,
+    leadershipLossesMs: () => core.memberStore?.member.leadershipLossesMs ?? [],
     fetchSecret: (request) => core.fetchSecret(request),
     fetchCertificate: (name) => core.fetchCertificate(name),
     plainPort: webPort,

@@ -2,7 +2,7 @@
  * One simulated machine: a disk, a container engine, and at most one Jangada process. The disk and the engine outlive
  * the process.
  */
-import type { KernelResource, HostMemory } from '../../src/base/machines/usage.ts'
+import type { HostPressure, KernelResource, HostMemory } from '../../src/base/machines/usage.ts'
 import type { Architecture } from '../../src/base/machines/architecture.ts'
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
@@ -164,6 +164,7 @@ export class SimulatedMachine {
     availableBytes: 3 * 2 ** 30,
     stalledPercent: 0,
   }
+  pressure: HostPressure = { load: 0, cpus: 2, stalledPercent: undefined }
   kernelResources: readonly KernelResource[] = []
   foreignDhcpServer: ForeignServer | undefined
   dhcpSubnets: readonly DhcpSubnetRecord[] = []
@@ -324,6 +325,7 @@ export class SimulatedMachine {
       loopDelayMs: () => this.loopDelayMs,
       resourceChecks: {
         memory: async () => this.memory,
+        pressure: async () => this.pressure,
         mountPoints: async () => this.mountPoints,
         pathState: async (path) => this.paths.get(path),
         devices: async () => undefined,

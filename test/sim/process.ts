@@ -106,6 +106,7 @@ export interface ProcessOptions {
   readonly resourceChecks: Pick<
     Host,
     | 'memory'
+    | 'pressure'
     | 'mountPoints'
     | 'pathState'
     | 'devices'

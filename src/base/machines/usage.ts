@@ -22,6 +22,19 @@ export interface HostMemory {
   readonly stalledPercent: number | undefined
 }
 
+/** How much the processes of a machine have waited in the last minute. */
+export interface HostPressure {
+  /** The load average: the processes that run, or wait for a processor or the disk. */
+  readonly load: number
+  /** Above 0. */
+  readonly cpus: number
+  /**
+   * The share of the time in which any process waited for a processor, and in which all non-idle processes waited for
+   * memory or the disk. Undefined if the kernel has no pressure stall information.
+   */
+  readonly stalledPercent: Readonly<Record<'processor' | 'memory' | 'disk', number>> | undefined
+}
+
 export interface FileSystemSpace {
   /** Excludes the space that the file system reserves for itself, as `df` does. Above 0. */
   readonly totalBytes: number

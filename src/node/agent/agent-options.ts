@@ -63,7 +63,9 @@ export interface EnginePorts {
 }
 
 export interface AgentOptions
-  extends EnginePorts, Pick<MachineConditionsOptions, 'stateDiskSpace' | 'foreignDhcpServer'> {
+  extends
+    EnginePorts,
+    Pick<MachineConditionsOptions, 'stateDiskSpace' | 'foreignDhcpServer' | 'leadershipLossesMs'> {
   readonly machineId: MachineId
   readonly clusterId: ClusterId
   readonly store: StoreAccess

@@ -544,6 +544,7 @@ export class Agent {
         const missing = await this.#dataMounts.missingMounts()
         return areUnitsKnown ? missing : undefined
       },
+      unitLoads: () => this.usage.loads(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
       overlayConditions: (previous) =>
         this.#resources.addresses.machineOverlay.conditions(previous),

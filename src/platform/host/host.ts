@@ -23,6 +23,7 @@ import { firstLine } from './kernel-files.ts'
 import { readHostMemory } from './memory.ts'
 import { readNetworkCards } from './network-cards.ts'
 import { readMachineUsage, virtualLink } from './kernel-usage.ts'
+import { readHostPressure } from './pressure.ts'
 
 export interface HostOptions {
   /** Called before the process ends, so that the log can be flushed. It must not throw. */
@@ -34,6 +35,7 @@ export function systemHost(options: HostOptions = {}): Host {
     hostname: () => os.hostname(),
     facts: () => readHostFacts('/'),
     memory: () => readHostMemory('/'),
+    pressure: () => readHostPressure('/'),
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
     pathState: readPathState,

@@ -1,4 +1,4 @@
-import type { KernelResource, HostMemory } from '../../base/machines/usage.ts'
+import type { KernelResource, HostMemory, HostPressure } from '../../base/machines/usage.ts'
 import type { MachineUsage } from '../usage.ts'
 
 /** The machine that this process runs on. */
@@ -7,6 +7,8 @@ export interface Host {
   facts(): Promise<HostFacts>
   /** How much memory is available now. Undefined if the system does not report it. */
   memory(): Promise<HostMemory | undefined>
+  /** Undefined if the system does not report it. */
+  pressure(): Promise<HostPressure | undefined>
   /** Undefined if the system does not report it. */
   usage(): Promise<MachineUsage | undefined>
   /**

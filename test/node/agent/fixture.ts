@@ -192,6 +192,7 @@ export class AgentFixture {
       pathState: () => Promise.resolve(undefined),
       devices: () => this.devices(),
       detectFileSystemFailure: () => this.#resolveUnlessDiskHangs(undefined),
+      pressure: () => Promise.resolve(undefined),
       kernelResources: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),
       reservePorts: async (ports) => {

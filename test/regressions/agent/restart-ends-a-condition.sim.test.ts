@@ -96,3 +96,18 @@ t.test('a blocked overlay stays reported until its peers answer', async (t) => {
   machine.overlay.isPortBlocked = false
   t.ok(await gets(''))
 })
+
+t.test('an overloaded machine says so across restarts, and still gets units', async (t) => {
+  const { cluster, machine, gets } = await startPair()
+  const stalledPercent = { processor: 99, memory: 30, disk: 0 }
+  machine.pressure = { load: 50, cpus: 2, stalledPercent }
+  await cluster.runFor(30_000)
+  t.ok(await gets('Overloaded'))
+  t.match(await eventMessages(cluster, 'machine.condition'), [/the most: web\.service \(/])
+  machine.pressure = { load: 20, cpus: 2, stalledPercent: undefined }
+  t.same(await changesByRestarts(cluster, 10_000), [])
+  for (const name of ['a', 'b', 'c']) await startUnit(cluster, `${name}.service`, unitFile(''))
+  t.ok(await cluster.runUntil(() => machine.engine.running.length === 2, 20_000))
+  machine.pressure = { ...machine.pressure, load: 4 }
+  t.ok(await gets(''))
+})

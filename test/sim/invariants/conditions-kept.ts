@@ -6,6 +6,7 @@ import { fillingThreshold } from '../../../src/core/conditions/disk-filling-up.t
 import { diskThreshold } from '../../../src/core/conditions/disk-pressure.ts'
 import { usageThreshold } from '../../../src/core/conditions/kernel-resources.ts'
 import { memoryThreshold } from '../../../src/core/conditions/memory-pressure.ts'
+import { overloadOf, overloadThreshold } from '../../../src/core/conditions/overloaded.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
@@ -31,6 +32,7 @@ const causes: Readonly<Record<string, (machine: SimulatedMachine) => boolean>> =
       ({ kind, used, max }) =>
         kind === 'processes' && (100 * used) / max >= usageThreshold.endsBelow,
     ),
+  Overloaded: ({ pressure }) => overloadOf(pressure) >= overloadThreshold.endsBelow,
   NetworkUnavailable: ({ hasEngineRules }) => !hasEngineRules,
 }
 

@@ -35,7 +35,10 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   const lost = cluster.machines.filter((machine) => statusOf(machine) === 'lost')
   const of = (machines: typeof ready, check: (machine: MachineRecord) => Finding[]): Finding[] =>
     machines.flatMap((machine) =>
-      check(machine).map((each) => ({ ...each, machines: [machine.name] })),
+      check(machine).map((each) => ({
+        ...withOverloadAsCause(each, machine),
+        machines: [machine.name],
+      })),
     )
   // A group shows the text of its first finding. The text of a restricted worker is the least trustworthy.
   const isWorker = ({ roleCeiling }: MachineRecord): number => Number(roleCeiling === 'worker')
@@ -51,6 +54,25 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
       conditionFindings,
     ),
   ]).slice(0, findingsMax)
+}
+
+/** These checks fail if a machine merely answers late. */
+const timedChecks: ReadonlySet<string> = new Set([
+  'MachineLost',
+  'MachineSilent',
+  'EngineReady',
+  'OverlayUnreachable',
+])
+
+/** The finding gets another name, so that it is not grouped with those of machines that are not overloaded. */
+function withOverloadAsCause(found: Finding, { conditions = [] }: MachineRecord): Finding {
+  const isOverloaded = conditions.some(({ type }) => type === 'Overloaded')
+  if (!isOverloaded || !timedChecks.has(found.check)) return found
+  return {
+    ...found,
+    check: `Overloaded:${found.check}`,
+    next: `lower the load of the machine, which has reported overload. Only if the problem stays: ${found.next}`,
+  }
 }
 
 const machineLost = finding(
@@ -69,7 +91,7 @@ const machineSilent = finding(
   'error',
   'MachineSilent',
   'the machine sends heartbeats, but did not answer in time, so it was not checked',
-  'open its TCP ports 7381 and 7382 to the other machines; if they are open, read its "journalctl -u jangada"',
+  'check its load with "uptime". If that is low, open its TCP ports 7381 and 7382 to the other machines, or read its "journalctl -u jangada"',
 )
 
 /** A worker is not trusted, so its remedy must not look like the cluster's own. */

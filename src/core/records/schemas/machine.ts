@@ -80,6 +80,10 @@ export const statusWhenHealthy = {
   OverlayOverlap: false,
   /** The machine's name servers have changed, and containers that started earlier still use the old ones. */
   NameServersOutdated: false,
+  /** Processes wait for a processor, memory or the disk most of the time. */
+  Overloaded: false,
+  /** The machine loses the leadership again and again, although its node keeps running. */
+  FrequentElections: false,
   /**
    * The wall clock agrees with the clocks of most machines. The leader measures this condition. The agent
    * measures all others.

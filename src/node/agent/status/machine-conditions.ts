@@ -42,6 +42,12 @@ import {
   firewallCheckEveryMs,
   initialFirewallState,
 } from '../../../core/conditions/network-unavailable.ts'
+import { frequentElectionsCondition } from '../../../core/conditions/frequent-elections.ts'
+import {
+  initialOverloadState,
+  type UnitLoad,
+  updateOverload,
+} from '../../../core/conditions/overloaded.ts'
 import {
   diskTimeoutMs,
   readOnlyFilesystemCondition,
@@ -65,7 +71,7 @@ export interface MachineConditionsOptions {
   readonly containers: Pick<Containers, 'probeEngine' | 'restartEngine'>
   readonly host: Pick<
     Host,
-    'memory' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
+    'memory' | 'pressure' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
   >
   readonly clock: Clock
   readonly log: Log
@@ -77,6 +83,10 @@ export interface MachineConditionsOptions {
   readonly missingMounts: () => Promise<readonly string[] | undefined>
   /** Units whose containers use name servers that the machine no longer has; undefined while unknown. */
   readonly unitsWithOldNameServers: () => Promise<readonly string[] | undefined>
+  /** Rejects while the engine does not answer. */
+  readonly unitLoads: () => Promise<readonly UnitLoad[]>
+  /** See `LeadershipLosses`. */
+  readonly leadershipLossesMs?: () => readonly number[]
   /** The disk space of the file system that holds the state directory. */
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer?: () => ForeignServer | undefined
@@ -101,10 +111,14 @@ type DiskName = 'engine' | 'state'
 export class MachineConditions {
   readonly #options: MachineConditionsOptions
   readonly #deadlockWatch: DeadlockWatch
+  readonly #startedMs: number
   #engine = initialEngineState([])
   #engineDiskPressure = initialDiskState([])
   readonly #diskFillingUp = { engine: initialFillingState([]), state: initialFillingState([]) }
   #memory = initialMemoryState([])
+  #overload = initialOverloadState([])
+  /** The last measurement that has succeeded. Empty unless the condition `Overloaded` is about to begin. */
+  #unitLoads: readonly UnitLoad[] = []
   #kernelResources = initialKernelResourcesState([])
   #firewallRules = initialFirewallState([])
   #readOnlyFilesystemCondition: ActiveCondition | undefined
@@ -125,6 +139,7 @@ export class MachineConditions {
 
   constructor(options: MachineConditionsOptions) {
     this.#options = options
+    this.#startedMs = options.clock.monotonicMs()
     this.#deadlockWatch = new DeadlockWatch(options)
   }
 
@@ -151,6 +166,7 @@ export class MachineConditions {
     this.#diskFillingUp.engine = initialFillingState(known)
     this.#diskFillingUp.state = initialFillingState(known)
     this.#memory = initialMemoryState(known)
+    this.#overload = initialOverloadState(known)
     this.#kernelResources = initialKernelResourcesState(known)
     this.#firewallRules = initialFirewallState(known)
     this.#readOnlyFilesystemCondition ??= findCondition(known, 'ReadonlyFilesystem')
@@ -243,6 +259,7 @@ export class MachineConditions {
         const resources = await host.kernelResources()
         this.#kernelResources = updateKernelResources(this.#kernelResources, resources, nowMs, name)
       },
+      () => this.#checkOverload(nowMs),
     ]
     void this.#checkDisk('engine', async () => {
       await this.#checkWritable(nowMs)
@@ -291,6 +308,27 @@ export class MachineConditions {
       const cause = describeError(error)
       this.#options.log.debug('cannot measure a condition of this machine', { cause })
     }
+  }
+
+  async #checkOverload(nowMs: number): Promise<void> {
+    const { host, name, unitLoads } = this.#options
+    const pressure = await host.pressure()
+    if (pressure === undefined) return
+    this.#overload = updateOverload(
+      this.#overload,
+      { pressure, units: this.#unitLoads },
+      nowMs,
+      name,
+    )
+    const { isHigh, changingSinceMs } = this.#overload.level
+    // An overloaded engine often fails to answer, so a single attempt at the end would often name no unit.
+    this.#unitLoads = isHigh || changingSinceMs === undefined ? [] : await unitLoads()
+  }
+
+  #electionsCondition(): ActiveCondition | undefined {
+    const { clock, name, leadershipLossesMs } = this.#options
+    const facts = { lossesMs: leadershipLossesMs?.() ?? [], startedMs: this.#startedMs }
+    return frequentElectionsCondition(this.#active, facts, clock.monotonicMs(), name)
   }
 
   async #checkWritable(nowMs: number): Promise<void> {
@@ -373,6 +411,8 @@ export class MachineConditions {
       ...(this.#options.overlayConditions?.(this.#active) ?? []),
       this.#nameServersCondition,
       foreignServer && foreignServerCondition(foreignServer, name),
+      this.#overload.condition,
+      this.#electionsCondition(),
     ]
     this.#active = conditions.filter((condition) => condition !== undefined)
     const reported = this.#active.map(toReported)
@@ -409,6 +449,8 @@ const measuredTypes = [
   'OverlayUnreachable',
   'OverlayOverlap',
   'NameServersOutdated',
+  'Overloaded',
+  'FrequentElections',
 ] as const
 
 const isMeasuredHere = (

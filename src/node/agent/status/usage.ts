@@ -6,6 +6,7 @@ import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { ResourceUsage } from '../../../ports/usage.ts'
 import { defineCall, noRequest } from '../../wire/calls.ts'
 import { engineDownError, type EngineContext } from '../engine/find-container.ts'
+import type { UnitLoad } from '../../../core/conditions/overloaded.ts'
 
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
@@ -66,7 +67,9 @@ export class Usage {
     const nowMs = this.#context.clock.monotonicMs()
     const last = this.#last
     if (last !== undefined && nowMs - last.atMs < cacheTtlMs) return last.units
-    const units = this.#measure()
+    const units = this.loads().then((loads) =>
+      loads.map(({ unit, memoryBytes, cpus }) => ({ unit, memoryBytes, cpus })),
+    )
     this.#last = { atMs: nowMs, units }
     // Do not reuse a failure: the next call asks the engine again.
     units.catch(() => (this.#last = undefined))
@@ -92,7 +95,8 @@ export class Usage {
     })
   }
 
-  async #measure(): Promise<readonly UnitUsage[]> {
+  /** Measures for `measureIntervalMs`. Rejects with JGD_ENGINE_DOWN. */
+  async loads(): Promise<readonly UnitLoad[]> {
     const { clock, lastContainerList, signal } = this.#context
     if (lastContainerList() === undefined) throw engineDownError()
     const first = new Map((await this.containers()).map(({ id, usage }) => [id, usage]))
@@ -103,10 +107,18 @@ export class Usage {
     return [...Map.groupBy(second, ({ unit }) => unit)].map(([unit, containers]) => ({
       unit,
       memoryBytes: containers.reduce((sum, { usage }) => sum + usage.memoryBytes, 0),
-      cpus: sumOf(containers, ({ id, usage }) => rateOf(first.get(id), usage, tookMs)),
+      cpus: sumOf(containers, ({ id, usage }) => rateOf(first.get(id)?.cpuMs, usage.cpuMs, tookMs)),
+      diskBytesPerSecond:
+        1000 *
+        sumOf(containers, ({ id, usage }) =>
+          rateOf(diskBytesOf(first.get(id)), diskBytesOf(usage) ?? 0, tookMs),
+        ),
     }))
   }
 }
 
-const rateOf = (before: ResourceUsage | undefined, now: ResourceUsage, tookMs: number): number =>
-  before === undefined ? 0 : Math.max(0, now.cpuMs - before.cpuMs) / Math.max(1, tookMs)
+const diskBytesOf = (usage: ResourceUsage | undefined): number | undefined =>
+  usage?.disk && usage.disk.readBytes + usage.disk.writtenBytes
+
+const rateOf = (before: number | undefined, now: number, tookMs: number): number =>
+  before === undefined ? 0 : Math.max(0, now - before) / Math.max(1, tookMs)

@@ -48,6 +48,7 @@ import { Reads, type ReadStart } from './reads.ts'
 import { MessageDelays } from './message-delays.ts'
 import { lowestNeededIndex, Snapshots } from './snapshots.ts'
 import { WatchHub } from './watch-hub.ts'
+import { LeadershipLosses } from '../../../core/conditions/frequent-elections.ts'
 
 /**
  * If more time than this has passed since the last tick, the event loop may have been blocked. The member
@@ -68,6 +69,7 @@ export class Member {
   readonly #reads: Reads
   readonly #snapshots: Snapshots
   readonly #messageDelays = new MessageDelays()
+  readonly #losses = new LeadershipLosses()
   #store: Store
   #leadership: Leadership
   /** Settles when every append that was handed to the log so far has been reported to the core as complete. */
@@ -161,6 +163,11 @@ export class Member {
     return { leaderChanges: this.#termsWithLeader.count, proposals: this.#proposals.counts }
   }
 
+  /** See `LeadershipLosses`. */
+  get leadershipLossesMs(): readonly number[] {
+    return this.#losses.timesMs
+  }
+
   /** For code that compares the logs of members. */
   get raft(): Pick<Raft, 'describe' | 'entriesFrom'> {
     return this.#raft
@@ -229,6 +236,7 @@ export class Member {
   }
 
   transferTo(to: MemberId): void {
+    this.#losses.onTransfer(this.#options.clock.monotonicMs())
     this.#step({ kind: 'transfer', to })
   }
 
@@ -490,6 +498,10 @@ export class Member {
   #roleChanged(role: Role, term: Term, leader: MemberId): void {
     const previous = this.#leadership
     this.#leadership = { role: this.#roleOrLearner(role), term, leader }
+    this.#losses.onRole(
+      { isLeader: role === 'leader', knowsLeader: leader !== noMember },
+      this.#options.clock.monotonicMs(),
+    )
     const knewLeader = leader !== noMember || previous.role === 'leader'
     if (knewLeader) this.#lastLeaderMessageMs = this.#options.clock.monotonicMs()
     if (leader !== noMember) this.#elections = 0

@@ -8,6 +8,7 @@ import {
   startCluster,
   startWithOneVoter,
   eventMessages,
+  memberIdOf,
 } from '../../../sim/helpers/cluster-helpers.ts'
 import { jobFile, range, startJob, waitForJob } from '../../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
@@ -280,3 +281,23 @@ t.test(
     t.ok(await waitForConditions(cluster, machine, []))
   },
 )
+
+t.test('elections are a condition if leaders pause, but not if they hand over', async (t) => {
+  const cluster = await startCluster(3)
+  const all = (): string[] => cluster.machines.flatMap((each) => conditionsOf(cluster, each))
+  // In seven elections, one of three voters loses the leadership three times.
+  for (let round = 0; round < 7; round += 1) {
+    cluster.leader!.store.member.transferTo(memberIdOf(nonLeaders(cluster)[0]!))
+    await cluster.runFor(1000)
+  }
+  await cluster.runFor(11_000)
+  t.same(all(), [])
+  for (let round = 0; round < 7; round += 1) {
+    const { machine } = cluster.leader!
+    machine.pause()
+    await cluster.runUntil(() => cluster.leader?.machine !== machine, 5000)
+    machine.resume()
+    await cluster.runFor(1000)
+  }
+  t.ok(await cluster.runUntil(() => all().includes('FrequentElections=true'), 20_000))
+})

@@ -225,3 +225,19 @@ t.test('the bundle describes the cluster, and has none of its secrets', async (t
   t.equal(statSync(path).mode & 0o777, 0o600)
   t.match(await jangada(`doctor --bundle ${path}`), { code: 1, err: /exists, and is not replaced/ })
 })
+
+t.test('the advice for a silent machine that is overloaded is to lower its load', async (t) => {
+  const answers = [
+    answering(inspectCall, () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'late'))),
+  ]
+  const { jangada, node } = await makeTestCluster(t, { quorum, answers })
+  const conditions = [
+    { type: 'Overloaded', status: true, reason: 'WaitsForDisk', message: 'slow', sinceMs: 1 },
+  ]
+  node.store.put(machine(ids.n2, 'n2', { conditions }))
+  const { out } = await jangada('doctor')
+  t.match(out, /^error on n1: .*did not answer in time.*\n {2}next: check its load/m)
+  t.match(out, /^error on n2: .*did not answer in time.*\n {2}next: lower the load/m)
+  t.match(out, 'warning on n2: n2 reports: slow')
+  t.match((await jangada('status')).out, 'problems:\n  n2: Overloaded=true (WaitsForDisk)')
+})
