@@ -178,7 +178,10 @@ export const errorCodes = {
   ),
   // engine and agent
   /** The machine's container engine does not answer. */
-  JGD_ENGINE_DOWN: entry(503, 'start it: `systemctl start docker`'),
+  JGD_ENGINE_DOWN: entry(
+    503,
+    'see `jangada doctor`: the machine may be overloaded. If the engine is stopped: `systemctl start docker`',
+  ),
   /**
    * The machine's fencer does not answer; units with `Fencing=stop` do not start there. `jangada daemon` restarts it.
    */

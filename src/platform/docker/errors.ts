@@ -29,7 +29,7 @@ export function engineError(error: unknown): JangadaError {
     const message = `the container engine does not answer: ${describeError(error)}`
     return new JangadaError('JGD_ENGINE_DOWN', message, {
       cause: error,
-      hint: 'is dockerd running on this machine?',
+      hint: 'dockerd may be stopped, or its machine overloaded: jangada doctor',
     })
   }
   const { json } = error as { json?: { message?: unknown } }

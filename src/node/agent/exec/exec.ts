@@ -18,7 +18,8 @@ import {
   type RequestOf,
 } from '../../wire/calls.ts'
 import type { Attachments } from './attachments.ts'
-import { engineDownError, type EngineContext, newestContainer } from '../engine/find-container.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import { type EngineContext, newestContainer } from '../engine/find-container.ts'
 
 /** The maximum number of input bytes that have been sent but not yet read by the command. */
 export const execInputWindow = 262_144
@@ -29,6 +30,10 @@ const sessionsMax = 64
  * the memory used for a slow reader.
  */
 const outputBytesMax = 16_384
+
+/** How long a command waits for the list of containers, which a node lacks when it starts or its engine is slow. */
+export const listWaitMs = 10_000
+const listPollMs = 100
 
 const sizeSchema = Type.Object({
   rows: Type.Integer({ minimum: 1, maximum: 10_000 }),
@@ -98,6 +103,10 @@ export const execInputCall = defineCall({
   timeoutMs: 10_000,
 })
 
+interface ExecContext extends EngineContext {
+  readonly clock: Clock
+}
+
 interface ExecTarget {
   readonly unit: string
   readonly hash: string | undefined
@@ -121,7 +130,7 @@ export const earlierFileError = (unit: string): JangadaError =>
 type RequireUnprivileged = (unit: string, hash: string) => Promise<void>
 
 export class ExecSessions {
-  readonly #context: EngineContext
+  readonly #context: ExecContext
   readonly #attachments: Pick<Attachments, 'attach'>
   readonly #requireUnprivileged: RequireUnprivileged
   readonly #sessions = new Map<string, Session>()
@@ -129,7 +138,7 @@ export class ExecSessions {
   #count = 0
 
   constructor(
-    context: EngineContext,
+    context: ExecContext,
     attachments: Pick<Attachments, 'attach'>,
     requireUnprivileged: RequireUnprivileged,
   ) {
@@ -171,14 +180,18 @@ export class ExecSessions {
     }
   }
 
-  #start(
+  async #start(
     target: ExecTarget,
     { command, terminal, variables, user, directory }: ExecCommand,
     signal: AbortSignal,
   ): Promise<ExecProcess> {
     if (command === undefined) return this.#attachments.attach(target, terminal, signal)
     const options = { command, terminal, variables, user, directory }
-    return this.#context.containers.exec(this.#runningContainerId(target), options, signal)
+    return this.#context.containers.exec(
+      await this.#runningContainerId(target, signal),
+      options,
+      signal,
+    )
   }
 
   /** A container's main process keeps running when `signal` ends the attachment. */
@@ -190,13 +203,22 @@ export class ExecSessions {
     if (command === undefined)
       return void (await this.#attachments.attach(target, terminal, signal))
     const options = { command, variables, user, directory }
-    await this.#context.containers.execDetached(this.#runningContainerId(target), options)
+    await this.#context.containers.execDetached(
+      await this.#runningContainerId(target, signal),
+      options,
+    )
   }
 
-  #runningContainerId({ unit, hash }: ExecTarget): string {
-    const { lastContainerList, clusterId } = this.#context
+  async #runningContainerId({ unit, hash }: ExecTarget, signal: AbortSignal): Promise<string> {
+    const { lastContainerList, clusterId, clock } = this.#context
+    const deadlineMs = clock.monotonicMs() + listWaitMs
+    while (lastContainerList() === undefined && clock.monotonicMs() < deadlineMs && !signal.aborted)
+      await sleep(clock, listPollMs, signal)
     const listed = lastContainerList()
-    if (listed === undefined) throw engineDownError()
+    if (listed === undefined) {
+      const message = `the container engine on the machine of ${unit} does not answer`
+      throw new JangadaError('JGD_ENGINE_DOWN', message)
+    }
     const container = newestContainer(listed, clusterId, unit)
     if (container?.state !== 'running') {
       throw new JangadaError('JGD_CONFLICT', `${unit} does not run on this machine`, {

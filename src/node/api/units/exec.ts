@@ -7,7 +7,7 @@ import {
   readExecJson,
 } from '../../../base/protocols/exec-frames.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { checkExecCommand, checkExecSize } from '../../agent/exec/exec.ts'
+import { checkExecCommand, checkExecSize, listWaitMs } from '../../agent/exec/exec.ts'
 import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
@@ -31,10 +31,10 @@ import { badRequest } from '../errors.ts'
 import { bytes } from '../responses.ts'
 
 /**
- * The response waits up to this long for the first output. An error within this time becomes an error response instead
+ * The response waits up to this long for the command to start. An error within this time becomes an error response instead
  * of a broken stream.
  */
-const firstChunkMs = 1000
+const firstChunkMs = listWaitMs + 5000
 
 const execQuery = Type.Object({
   machine: Type.Optional(

@@ -91,3 +91,12 @@ t.test('the session of a detached command ends when the command has started', as
   await t.rejects(run({ hash: 'other' }), /still runs with an earlier file/)
   t.same(started, ['detached'])
 })
+
+t.test('a command waits until a node that has just started knows its containers', async (t) => {
+  const fixture = new AgentFixture()
+  const body = { unit: 'work.service', session: '0'.repeat(32), command: ['true'] }
+  const run = () => fixture.agent.exec.run(body, new AbortController().signal).next()
+  await t.rejects(fixture.time.runUntilSettled(run(), 60_000), { code: 'JGD_ENGINE_DOWN' })
+  fixture.time.after(3000, () => fixture.agent.start())
+  await t.rejects(fixture.time.runUntilSettled(run(), 60_000), { message: /does not run/ })
+})
