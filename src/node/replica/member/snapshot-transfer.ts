@@ -47,12 +47,12 @@ const messageFields = {
   }),
 }
 
-/** `taken` is the part that the receiver already has. */
+/** `taken` is the part that the receiver already has. It is `all` if the receiver no longer needs the snapshot. */
 const beginCall = defineCall({
   name: 'snapshot.begin',
   callers: 'trusted',
   request: Type.Object({ ...messageFields, resume: Type.Boolean() }),
-  response: Type.Object({ taken: receivedPart }),
+  response: Type.Object({ taken: Type.Union([receivedPart, Type.Literal('all')]) }),
   timeoutMs: callTimeoutMs,
 })
 
@@ -124,6 +124,7 @@ async function sendOnce(
   const calls = await dial()
   const begin = { ...body, resume: mayResume }
   const { taken: received } = await calls.call(beginCall, begin)
+  if (received === 'all') return true
   let sent: ReceivedPart = nothingReceived
   for await (const piece of read()) {
     const skippedBytes = Math.min(piece.length, Math.max(0, received.bytes - sent.bytes))
@@ -162,8 +163,12 @@ export function snapshotHandlers(
     handle(beginCall, async (begin, context) => {
       const message = toMessage(begin)
       const sender = senderOf(message, context)
-      const { snapshots } = requireReceiver(message, sender)
-      return { taken: await snapshots.receiveBegin(message.snapshot, begin.resume, sender) }
+      const receiver = requireReceiver(message, sender)
+      const hasAll = (): boolean => receiver.status().commit >= message.snapshot.index
+      if (hasAll()) return { taken: 'all' as const }
+      const taken = await receiver.snapshots.receiveBegin(message.snapshot, begin.resume, sender)
+      // On a slow disk, the end of the previous attempt may have finished only now.
+      return { taken: hasAll() ? ('all' as const) : taken }
     }),
     handle(pieceCall, async ({ index: snapshotIndex, piece, at }, { peer }) => {
       const { snapshots } = requireMember()

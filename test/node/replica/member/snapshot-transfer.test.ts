@@ -93,7 +93,7 @@ async function createReceiver(applied = () => 0) {
     },
   )
   const inbox: unknown[] = []
-  const status = { term: term(0), leader: noMember, isRestoring: true }
+  const status = { term: term(0), leader: noMember, isRestoring: true, commit: index(0) }
   const member = {
     id: identity.memberId,
     snapshots,
@@ -173,6 +173,17 @@ t.test('after a broken connection, only the missing pieces are sent', async (t) 
     t.same(await receiver.readAll(), concat(pieces))
     t.match(receiver.inbox, [{ kind: 'snapshot', from: 1, snapshot: { index: 40 } }])
   }
+})
+
+t.test('a snapshot is not sent again if only its last acknowledgement is lost', async (t) => {
+  const receiver = await createReceiver()
+  const respond = async (method: string, body: unknown): Promise<unknown> => {
+    if (receiver.inbox.length > 0) receiver.status.commit = message.snapshot.index
+    return receiver.handleCall(method, body)
+  }
+  t.equal(await send(receiver.dial([{ call: 8, arrives: true }], respond)), 'ok')
+  t.same([receiver.arrivedPieces(), receiver.inbox.length], [pieces.length, 1])
+  t.same(await receiver.readAll(), concat(pieces))
 })
 
 t.test('another leader may continue a transfer with pieces of another size', async (t) => {
