@@ -3,7 +3,7 @@
  * waiting when a round begins share that round. No read joins a round that began before the read was requested. A read
  * is served when the state machine has reached the index that its round confirmed.
  *
- * Invariant: at most one round is in progress.
+ * Invariant: at most one round is in progress. A round that has timed out still counts if it is confirmed later.
  */
 import type { JangadaError } from '../../../base/errors.ts'
 import type { Index } from '../../../base/ids.ts'
@@ -27,6 +27,8 @@ interface WaitingRead {
   readonly timer: Timer
   /** False if the confirmation of its round is enough. */
   readonly needsState: boolean
+  /** This round and all later ones began after the read was requested. Infinity until the read is in a round. */
+  firstRound: number
   done: boolean
 }
 
@@ -83,7 +85,14 @@ export class Reads {
       waiting.done = true
       reject(noQuorumError())
     })
-    const waiting: WaitingRead = { resolve, reject, timer, needsState, done: false }
+    const waiting: WaitingRead = {
+      resolve,
+      reject,
+      timer,
+      needsState,
+      firstRound: Infinity,
+      done: false,
+    }
     this.#queue.push(waiting)
     // The round's messages would not be sent before the end of the turn anyway.
     if (start === 'now') this.#clock.atEndOfLoopTurn(() => this.#startRound())
@@ -99,12 +108,15 @@ export class Reads {
   }
 
   onReady(id: ReadId, index: Index): void {
-    if (this.#round?.id !== id) return
-    this.#roundTimer?.cancel()
-    for (const each of this.#round.waiting) if (!each.needsState) settle(each, each.resolve)
-    const waiting = this.#round.waiting.filter(({ done }) => !done)
+    const open = [...(this.#round?.waiting ?? []), ...this.#queue]
+    const confirmed = open.filter(({ firstRound }) => firstRound <= id)
+    for (const each of confirmed) if (!each.needsState) settle(each, each.resolve)
+    const waiting = confirmed.filter(({ done }) => !done)
     if (waiting.length > 0) this.#confirmed.push({ index, waiting })
-    this.#round = undefined
+    if (this.#round?.id === id) {
+      this.#roundTimer?.cancel()
+      this.#round = undefined
+    }
     this.onApplied()
     if (this.#queue.length > 0) this.#clock.atEndOfLoopTurn(() => this.#startRound())
   }
@@ -153,6 +165,7 @@ export class Reads {
     if (this.#queue.length === 0) return
     const id = this.#nextId as ReadId
     this.#nextId += 1
+    for (const each of this.#queue) each.firstRound = Math.min(each.firstRound, id)
     this.#round = { id, waiting: this.#queue }
     this.#queue = []
     this.#roundTimer = this.#clock.after(roundTimeoutMs, () => this.onFailed(id))

@@ -115,3 +115,18 @@ t.test(
     await t.resolves(next)
   },
 )
+
+t.test('a late confirmation serves the reads from before its round, and no others', async (t) => {
+  const { time, reads, rounds, served, read, confirmRound } = readsWithLeader()
+  read('before')
+  await time.runFor(100)
+  read('after')
+  await time.runFor(500)
+  read('queued')
+  t.equal(rounds.length, 2)
+  reads.onReady(rounds[0]!, index(1))
+  await time.runFor(5)
+  t.same(served, ['before'])
+  await confirmRound()
+  t.same(served, ['before', 'after'])
+})
