@@ -36,6 +36,7 @@ const openCall = defineCall({
   request: keyPartSchema,
   response: servedSchema,
   timeoutMs: 2000,
+  isPatient: true,
 })
 
 export const certificateHandler = (context: EnrolContext): Handler =>

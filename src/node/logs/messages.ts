@@ -178,6 +178,7 @@ export const keepCopiesCall = defineCall({
   request: Type.Array(runCopySchema, { maxItems: 1000 }),
   response: unitNames,
   timeoutMs: 2000,
+  isPatient: true,
 })
 
 export const listCopiesCall = defineCall({

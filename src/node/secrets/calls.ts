@@ -22,6 +22,7 @@ const openCall = defineCall({
   request: Type.Object({ unit: name, name }),
   response: bytesSchema,
   timeoutMs: callTimeoutMs,
+  isPatient: true,
 })
 
 const compareCall = defineCall({

@@ -4,6 +4,7 @@
  * them. Pings detect a silent peer, because a machine that lost its power sends no FIN. A stream without requests
  * *rests*: it pings only to stay open, and `wake` checks it before its next use.
  */
+import { patientTimeoutMs } from '../../base/concurrency/patience.ts'
 import { Packr } from 'msgpackr/pack'
 import { assert } from '../../base/assert.ts'
 import { describeError, type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -85,6 +86,8 @@ export class CallStream implements Calls {
   readonly #stream: Stream
   readonly #options: CallStreamOptions
   readonly #clock: Clock
+  /** How long the last patient call of each name took. */
+  readonly #lastCallMs = new Map<string, number>()
   readonly #side: 'opened' | 'accepted'
   readonly #reader = new FrameReader()
   readonly #outgoing = new InFlightMap<number, OutgoingCall | OutgoingStreamingCall>()
@@ -165,7 +168,14 @@ export class CallStream implements Calls {
     request: Sent<Request>,
     timeoutMs = call.timeoutMs,
   ): Promise<Response> {
-    return this.#sendCall(call.name, request, timeoutMs).then(call.checkResponse)
+    const { name, isPatient, checkResponse } = call
+    if (isPatient !== true) return this.#sendCall(name, request, timeoutMs).then(checkResponse)
+    const sentMs = this.#clock.monotonicMs()
+    const limitMs = patientTimeoutMs(timeoutMs, this.#lastCallMs.get(name) ?? 0)
+    const response = this.#sendCall(name, request, limitMs)
+    const noteTime = (): void => void this.#lastCallMs.set(name, this.#clock.monotonicMs() - sentMs)
+    response.then(noteTime, noteTime)
+    return response.then(checkResponse)
   }
 
   #sendCall(method: string, body: unknown, timeoutMs: number): Promise<unknown> {

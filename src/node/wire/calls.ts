@@ -17,6 +17,8 @@ export interface Call<Request = unknown, Response = unknown> {
   readonly name: string
   readonly callers: Callers
   readonly timeoutMs: number
+  /** For a call that is repeated until it succeeds: its time limit grows while a connection answers it slowly. */
+  readonly isPatient?: boolean
   readonly checkRequest: (body: unknown) => Request
   readonly checkResponse: (body: unknown) => Response
 }
@@ -61,16 +63,17 @@ export interface Calls {
 }
 
 export function defineCall<Request extends Type.TSchema, Response extends Type.TSchema>(
-  declaration: Pick<Call, 'name' | 'callers' | 'timeoutMs'> & {
+  declaration: Pick<Call, 'name' | 'callers' | 'timeoutMs' | 'isPatient'> & {
     readonly request: Request
     readonly response: Response
   },
 ): Call<Type.Static<Request>, Type.Static<Response>> {
-  const { name, callers, timeoutMs, request, response } = declaration
+  const { name, callers, timeoutMs, isPatient = false, request, response } = declaration
   return {
     name,
     callers,
     timeoutMs,
+    isPatient,
     checkRequest: checker(request, `the request of ${name}`),
     checkResponse: checker(response, `the response to ${name}`),
   }

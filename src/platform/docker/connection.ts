@@ -5,6 +5,7 @@
 import { Agent } from 'node:http'
 import { inspect } from 'node:util'
 import type Docker from 'dockerode'
+import { patientTimeoutMs } from '../../base/concurrency/patience.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { engineError, statusOf } from './errors.ts'
 
@@ -57,6 +58,8 @@ export class DockerConnection {
   readonly #readTimeoutMs: number
   /** Holds the sockets of all requests. */
   readonly #agent: Agent
+  /** How long the last `readPatiently` took. */
+  #lastPatientReadMs = 0
   #client: Promise<Docker> | undefined
   /** The timeout signal for the requests that `#withTimeout` is starting; otherwise undefined. */
   #currentTimeout: AbortSignal | undefined
@@ -77,6 +80,19 @@ export class DockerConnection {
   /** Sends a read request. Like all methods of this class, it rejects with the errors of `engineError`. */
   read<T>(send: (docker: Docker, signal: AbortSignal) => Promise<T>): Promise<T> {
     return this.#withTimeout(this.#readTimeoutMs, send)
+  }
+
+  /** Like `read`, for a request that is repeated until it succeeds. */
+  async readPatiently<T>(send: (docker: Docker, signal: AbortSignal) => Promise<T>): Promise<T> {
+    const sentMs = performance.now()
+    try {
+      return await this.#withTimeout(
+        patientTimeoutMs(this.#readTimeoutMs, this.#lastPatientReadMs),
+        send,
+      )
+    } finally {
+      this.#lastPatientReadMs = performance.now() - sentMs
+    }
   }
 
   change<T>(

@@ -236,7 +236,7 @@ class DockerEngine implements Containers {
 
   async list(label: string, value: string): Promise<readonly ContainerFacts[]> {
     const filters = { label: [`${label}=${value}`] }
-    const rows = await this.#connection.read((docker, abortSignal) =>
+    const rows = await this.#connection.readPatiently((docker, abortSignal) =>
       docker.listContainers({ all: true, filters, abortSignal }),
     )
     const ids = new Set(rows.map(({ Id }) => Id))

@@ -414,3 +414,28 @@ for (const side of ['opened', 'accepted'] as const)
       t.ok(Math.max(...gapsMs) < 600, 'it is never silent for half of the timeout')
     },
   )
+
+t.test('a patient call waits longer only while its answers are slow', async (t) => {
+  let answerMs = 0
+  const answer = (): Promise<void> => new Promise((resolve) => void time.after(answerMs, resolve))
+  const { time, calls } = await connectedPeers({ ...noMethods, calls: new Map([['slow', answer]]) })
+  const outcomes = async (isPatient: boolean, delaysMs: readonly number[]): Promise<string> => {
+    const all: string[] = []
+    for (const delayMs of delaysMs) {
+      answerMs = delayMs
+      const call = calls.call({ ...anyCall('slow'), isPatient }, {}, 2000)
+      all.push(
+        await time.runUntilSettled(
+          call.then(
+            () => 'ok',
+            () => 'late',
+          ),
+          60_000,
+        ),
+      )
+    }
+    return all.join(' ')
+  }
+  t.equal(await outcomes(false, [3000, 3000]), 'late late')
+  t.equal(await outcomes(true, [5000, 5000, 5000, 5000, 10, 3000]), 'late late ok ok ok late')
+})

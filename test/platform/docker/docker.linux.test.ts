@@ -38,6 +38,8 @@ class ScriptedEngine {
   hostConfig: object = {}
   /** The time until the engine confirms a signal. */
   signalMs = 0
+  /** Unless it is 0, a listing takes this long, and is empty. */
+  listMs = 0
   /** The time from the kill request until the container exits. */
   exitMs = 100
   /**
@@ -115,7 +117,9 @@ class ScriptedEngine {
     } else if (pathname.endsWith('/containers/json')) {
       const health = this.health?.replace('starting', 'health: starting')
       const Status = `Up 2 seconds${health === undefined ? '' : ` (${health})`}`
-      json(ids.map((each) => ({ Id: each, State: 'running', Status })))
+      const rows = ids.map((each) => ({ Id: each, State: 'running', Status }))
+      if (this.listMs === 0) json(rows)
+      else setTimeout(json, this.listMs, [])
     } else if (what === 'json') {
       const inspection = running(id, this.health, this.failedChecks)
       if (!this.delayed.has(id)) return json({ ...inspection, HostConfig: this.hostConfig })
@@ -478,3 +482,15 @@ t.test('all open requests end when the signal of the Docker client is aborted', 
   await t.rejects(engine.info(), { code: 'JGD_SHUTTING_DOWN' })
   await scriptedEngine.untilDisconnected()
 })
+
+t.test(
+  'a listing that always exceeds the usual time limit succeeds when it is repeated',
+  async (t) => {
+    const { scriptedEngine, engine } = await startEngine(t, undefined, 100)
+    scriptedEngine.listMs = 300
+    let listed: unknown
+    for (let attempt = 0; attempt < 8; attempt += 1)
+      listed ??= await engine.list('a', 'b').catch(() => undefined)
+    t.strictSame(listed, [])
+  },
+)

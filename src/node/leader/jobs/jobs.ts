@@ -38,6 +38,7 @@ const needsReportCall = defineCall({
   request: Type.Pick(instanceReportSchema, ['unit', 'hash']),
   response: Type.Boolean(),
   timeoutMs: 2000,
+  isPatient: true,
 })
 
 const listEndedCall = defineCall({
@@ -47,6 +48,7 @@ const listEndedCall = defineCall({
   response: endedInstancesSchema,
   // The agent lists its containers before it answers.
   timeoutMs: 10_000,
+  isPatient: true,
 })
 
 const fileBytesOf = ({ files }: InstanceReport): number => sumOf(files, ({ bytes }) => bytes.length)

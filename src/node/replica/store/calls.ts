@@ -93,6 +93,7 @@ export const rangeCall = defineCall({
   request: rangeCallSchema,
   response: unchecked<RangeResult>(),
   timeoutMs: callTimeoutMs,
+  isPatient: true,
 })
 
 export const watchCall = defineStreamingCall({
