@@ -4,6 +4,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { HttpClient } from '../../ports/network/http-client.ts'
 import { text } from './options.ts'
 import type { CommandEnvironment } from './output-filter.ts'
+import type { ElectionWait } from './election-wait.ts'
 
 function refuseToken(): never {
   throw new Error(
@@ -35,7 +36,7 @@ export interface CommandContext {
    * A command's first request opens the client, and its later requests reuse it. So the command keeps talking to the
    * same cluster, even if `jangada context use` runs in another terminal.
    */
-  readonly shared: { client?: Promise<HttpClient> }
+  readonly shared: { client?: Promise<HttpClient> } & ElectionWait['shared']
 }
 
 export type GlobalArguments = CommandContext & InferredOptionTypes<typeof globalOptions>

@@ -13,6 +13,7 @@ import type { CliEnvironment } from './environment.ts'
 import { type OperationRequest, Operations, type RequestQuery } from './generated/api.ts'
 import type { NamePrinter } from './name-printer.ts'
 import type { KnownService } from '../../core/units/name-meanings.ts'
+import { despiteElection, type ElectionWait, electionWaitMsDefault } from './election-wait.ts'
 
 /** The query type of an operation. Use it only for operations whose only argument is the query. */
 export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
@@ -62,6 +63,7 @@ export class NodeClient extends Operations {
   #http: Promise<HttpClient> | undefined
   readonly #environment: Pick<CliEnvironment, 'signal' | 'stderr'>
   readonly #names: NamePrinter | undefined
+  readonly #electionWait: ElectionWait | undefined
   #hasWarned = false
 
   /** `open` is called at the first request. `names` is undefined if the output is for a program. */
@@ -69,11 +71,13 @@ export class NodeClient extends Operations {
     open: () => Promise<HttpClient>,
     environment: Pick<CliEnvironment, 'signal' | 'stderr'>,
     names?: NamePrinter,
+    electionWait?: ElectionWait,
   ) {
     super()
     this.#open = open
     this.#environment = environment
     this.#names = names
+    this.#electionWait = electionWait
   }
 
   /** From now on, the command prints Compose's names for projects. Asks for the `services` unless they are given. */
@@ -84,7 +88,8 @@ export class NodeClient extends Operations {
   }
 
   protected override async requestJson<Body>(request: OperationRequest): Promise<Body> {
-    return this.#read<Body>(await this.#send(request))
+    const send = async (): Promise<Body> => this.#read<Body>(await this.#send(request))
+    return this.#electionWait ? despiteElection(this.#electionWait, request, send) : send()
   }
 
   /** The response can be read while a streamed request body is still being sent. */
@@ -158,13 +163,17 @@ async function readAll({ chunks }: ClientResponse): Promise<string> {
 
 /**
  * Returns a client for the node that `connection.ts` chooses. The client's first request rejects with JGD_USAGE when
- * the endpoint or the token is not valid, and with JGD_NOT_FOUND for an unknown context.
+ * the endpoint or the token is not valid, and with JGD_NOT_FOUND for an unknown context. Requests wait for a leader for
+ * `timeoutMs`, by default for Compose's `--wait-timeout`.
  */
 export const openNode = (
-  args: ConnectionArguments & Pick<GlobalArguments, 'environment' | 'json' | 'shared'>,
+  args: ConnectionArguments &
+    Pick<GlobalArguments, 'environment' | 'json' | 'shared'> & { readonly 'wait-timeout'?: number },
+  timeoutMs = (args['wait-timeout'] ?? 0) * 1000 || electionWaitMsDefault,
 ): NodeClient =>
   new NodeClient(
     () => (args.shared.client ??= connect(args)),
     args.environment,
     args.json ? undefined : args.environment.names,
+    { environment: args.environment, timeoutMs, isQuiet: args.json === true, shared: args.shared },
   )

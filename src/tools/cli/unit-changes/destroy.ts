@@ -4,7 +4,7 @@ import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { changeUnits, errorBodies, printErrors } from './change-units.ts'
-import { waitOptions } from './options.ts'
+import { waitOptions, timeoutMsOf } from './options.ts'
 import { destroyOutcome, failIfLost, rowsOnLostMachines } from './outcomes.ts'
 import { waitForUnits } from './wait-for-units.ts'
 
@@ -25,7 +25,7 @@ export const destroy = defineCommand({
       ),
   handler: async (args) => {
     const { environment, block, json, setExitCode } = args
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const names = await resolveUnits(node, args.units, { templates: true })
     const lostRows = await rowsOnLostMachines(node, names)
     const changed = await changeUnits(

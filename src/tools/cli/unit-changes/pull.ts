@@ -3,7 +3,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { unitOrTemplate } from '../units/history.ts'
 import { resolveUnit } from '../units/unit-names.ts'
-import { placementWaitOptions } from './options.ts'
+import { placementWaitOptions, timeoutMsOf } from './options.ts'
 import { finishSwitch } from './rollback.ts'
 
 export const pull = defineCommand({
@@ -22,7 +22,7 @@ export const pull = defineCommand({
           'tag, this command starts an update. "jangada service rollback" restores the earlier image.',
       ),
   handler: async (args) => {
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const name = await resolveUnit(node, args.unit)
     const response = await node.pullUnitImage(name)
     const verb = response.units.length === 0 ? 'already has' : 'gets'

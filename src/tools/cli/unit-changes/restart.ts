@@ -2,7 +2,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { finishChange } from './change-units.ts'
-import { placementWaitOptions } from './options.ts'
+import { placementWaitOptions, timeoutMsOf } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
 
 export const restart = defineCommand({
@@ -21,7 +21,7 @@ export const restart = defineCommand({
           'if this command is interrupted. If an instance fails to come back, the remaining ones are not restarted.',
       ),
   handler: async (args) => {
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const units = await resolveUnits(node, args.units, { service: 'instances' })
     const { units: done } = await node.restartUnits({ units })
     await finishChange(args, node, { done, failed: [] }, launchOutcome(done))

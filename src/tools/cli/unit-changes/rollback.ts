@@ -5,7 +5,7 @@ import { wholeNumber } from '../options.ts'
 import { unitOrTemplate } from '../units/history.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 import { finishChange } from './change-units.ts'
-import { placementWaitOptions } from './options.ts'
+import { placementWaitOptions, timeoutMsOf } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
 import type { RollbackResponse } from '../generated/api.ts'
 
@@ -30,7 +30,7 @@ export const rollback = defineCommand({
       ),
   handler: async (args) => {
     const { environment, json, to } = args
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const { name, revisions } = await node.listUnitRevisions(await resolveUnit(node, args.unit))
     const basedOn = revisions.at(-1)?.number ?? 1
     const response = await node.rollBackUnit(name, {

@@ -5,7 +5,7 @@ import { wholeNumber } from '../options.ts'
 import { resolvePatterns } from '../units/unit-names.ts'
 import { canaryLines, chooseCanaries } from './canary.ts'
 import { finishChange, submitUnits } from './change-units.ts'
-import { placementWaitOptions } from './options.ts'
+import { placementWaitOptions, timeoutMsOf } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { readUnitArguments, replaceOption, unitsOrFiles } from '../units/unit-arguments.ts'
@@ -41,7 +41,7 @@ export const start = defineCommand({
   handler: async (args) => {
     const { environment, replace, canary } = args
     if (canary !== undefined && replace !== true) throw usageError('--canary needs --replace')
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const words = await resolvePatterns(node, environment, args.units)
     const named = await readUnitArguments(environment, words)
     const { units: rows } = await node.listUnits()

@@ -2,7 +2,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
 import { changeUnits, finishChange } from './change-units.ts'
-import { waitOptions } from './options.ts'
+import { waitOptions, timeoutMsOf } from './options.ts'
 import { alreadyLoadedOutcome, type CheckOutcome, stopOutcome } from './outcomes.ts'
 
 export const stop = defineCommand({
@@ -18,7 +18,7 @@ export const stop = defineCommand({
       ])
       .epilogue('"jangada start" starts the units on the same machines again.'),
   handler: async (args) => {
-    const node = openNode(args)
+    const node = openNode(args, timeoutMsOf(args))
     const names = await resolveUnits(node, args.units)
     const { units } = await node.listUnits()
     const alreadyLoaded = new Set(
