@@ -14,10 +14,13 @@ import type {
 } from '../../ports/network/http-client.ts'
 import type { PinnedTarget } from '../../ports/network/pinned-https.ts'
 import type { FailoverClient } from './failover.ts'
+import { watchForPowerLoss } from './power-loss.ts'
 
 /** The limit for connecting only. The response may take longer. */
 const connectTimeoutMs = 10_000
 const keepAliveMs = 15_000
+/** How long a machine may be silent before its response. A request that no other node can take over waits longer. */
+const silenceMs = { repeatable: 4000, final: 20_000 }
 
 /**
  * Opens a connection for each request, because a command makes only a few requests and then ends. TLS and
@@ -122,6 +125,11 @@ function sendRequest(
       createConnection: () => socket,
       ...(signal === undefined ? {} : { signal }),
     })
+    if (target.kind !== 'socket') {
+      const isRepeatable = method === 'GET' && (target.failover?.known.addresses.length ?? 0) > 1
+      const stop = watchForPowerLoss(socket, isRepeatable ? silenceMs.repeatable : silenceMs.final)
+      raw.once('response', stop).once('close', stop)
+    }
     let answered = false
     raw.once('error', (error) => {
       if (!answered) reject(unreachableError(target, error))

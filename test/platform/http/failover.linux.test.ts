@@ -1,7 +1,9 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
+import { once } from 'node:events'
+import { connect, createServer } from 'node:net'
 import path from 'node:path'
-import t from 'tap'
+import { Worker } from 'node:worker_threads'
+import t, { type Test } from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { memberId } from '../../../src/base/ids.ts'
 import { members } from '../../../src/core/records/keyspace.ts'
@@ -111,3 +113,38 @@ t.test('neither a worker nor a stranger gets the token, or adds an address', asy
   t.same([await whoAnswers(), requests], [undefined, []])
   t.equal(await hosts(), '127.0.0.1,127.0.0.2,127.0.0.3')
 })
+
+/** Makes the kernel ignore new connections: their listener accepts none, and its queue is full. */
+async function dropConnections(t: Test, port: number): Promise<void> {
+  const script = `require('net').createServer().listen(${port}, '127.0.0.1', 1, () => {
+    require('worker_threads').parentPort.postMessage('')
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+  })`
+  const worker = new Worker(script, { eval: true, execArgv: [] })
+  await once(worker, 'message')
+  const queued = [1, 2, 3].map(() => connect(port, '127.0.0.1').on('error', () => undefined))
+  t.teardown(async () => {
+    for (const socket of queued) socket.destroy()
+    await worker.terminate()
+  })
+}
+
+t.test(
+  'a read stays with a slow node, and goes to another when the machine loses power',
+  async (t) => {
+    const { nodes, port, replace, whoAnswers } = await setUp(t)
+    const slow = recordingServer(nodes[0]!.init.files, []).removeAllListeners('request')
+    // The others are down at first, so that they cannot win the race for the first connection.
+    await replace(1, slow)
+    for (const number of [2, 3]) await replace(number, 'nothing')
+    const answer = whoAnswers()
+    await once(slow, 'request')
+    const requests: string[] = []
+    await replace(2, recordingServer(nodes[0]!.init.files, requests, ''))
+    await once(slow, 'connection')
+    t.same(requests, [])
+    slow.close()
+    await dropConnections(t, port)
+    t.equal(await answer, 'node-9')
+  },
+)
