@@ -5,6 +5,7 @@ import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
 import { imageIdentityOf } from '../../../src/base/machines/image-manifest.ts'
 import { admissions, systemImages, upgrades } from '../../../src/core/records/keyspace.ts'
+import { noQuorumError } from '../../../src/node/replica/errors.ts'
 import type { ProgramManager } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
 import { fakeBinary, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
@@ -275,4 +276,23 @@ t.test('an upgrade warns about machines that the previous upgrade missed', async
   t.match(await jangada(command, files), { code: 0, err: warning })
   t.match(await jangada(`${command} --yes --no-block`, files), { code: 0, err: warning })
   t.match(await jangada('events'), { out: /image jangada version-2 no longer .* n2/ })
+})
+
+t.test('a slow upload shows its progress, and outlasts an election at its end', async (t) => {
+  let uploads = 0
+  const stage: ProgramManager['stage'] = (...args) => {
+    uploads += 1
+    const transact = node.store.transact.bind(node.store)
+    node.store.transact = () => {
+      node.store.transact = transact
+      return Promise.reject(noQuorumError())
+    }
+    return program.stage(...args)
+  }
+  const { jangada, node } = await makeTestCluster(t, { program: { ...program, stage } })
+  let nowMs = 0
+  const slow = { ...files, monotonicMs: () => (nowMs += 3000) }
+  const line = `cluster upgrade jangada --sha256 ${nextSha256} --yes --no-block`
+  t.match(await jangada(line, slow), { code: 0, err: /^transferring, .* of /m })
+  t.equal(uploads, 1)
 })

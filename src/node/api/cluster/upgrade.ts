@@ -80,6 +80,7 @@ import { badRequest } from '../errors.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { afterUpload } from '../upload.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3
@@ -298,12 +299,14 @@ async function importAndStart(
   // import aborts before it can replace the other upgrade's image.
   async function* checked(): AsyncGenerator<Uint8Array> {
     yield* archive
-    running = toRelease(await requireUpgradableImage(context, image))
+    running = toRelease(await afterUpload(clock, () => requireUpgradableImage(context, image)))
   }
   const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'))
   const start = { image, to: toRelease(manifest), running, source, intervalMs }
-  await changeUpgrade(context, (current, conditions) =>
-    startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
+  await afterUpload(clock, () =>
+    changeUpgrade(context, (current, conditions) =>
+      startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
+    ),
   )
 }
 
@@ -357,11 +360,13 @@ async function uploadAndStart(
   const present = await readPresentMachines(context)
   const isUpgrade = machinesWithBinary(binaries, present).length > 0
   const to = toBinaryRelease(binaries)
-  const upgrade = isUpgrade ? await dryRun(to) : current
-  if ([...binaries, ...present].some((each) => each.architecture !== architecture))
-    await storeBinaries(context, [own, ...binaries], upgrade)
-  if (isUpgrade)
-    await changeUpgrade(context, (latest, conditions) => decide(latest, conditions, to))
+  await afterUpload(clock, async () => {
+    const upgrade = isUpgrade ? await dryRun(to) : current
+    if ([...binaries, ...present].some((each) => each.architecture !== architecture))
+      await storeBinaries(context, [own, ...binaries], upgrade)
+    if (isUpgrade)
+      await changeUpgrade(context, (latest, conditions) => decide(latest, conditions, to))
+  })
 }
 
 /** Makes all boot nodes keep the binaries. Those of another architecture are among this node's boot files already. */

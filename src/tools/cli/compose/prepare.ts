@@ -55,6 +55,10 @@ export interface PrepareOptions {
   /** If false, a service keeps its deployed image even if the build inputs have changed. */
   readonly mayBuild: boolean
   readonly progress: (line: string) => void
+  readonly withProgress: (
+    chunks: AsyncIterable<Uint8Array>,
+    bytes: number,
+  ) => AsyncIterable<Uint8Array>
 }
 
 type BuildRecord = NonNullable<ServiceSpec['build']>
@@ -194,7 +198,7 @@ async function upload(
   const { node, progress } = options
   if (await hasBlob(options, digest)) return digest
   progress(`Uploading ${displayName} (${sizeText(blob.bytes)})`)
-  await node.putBlob(digest, blob.archive())
+  await node.putBlob(digest, options.withProgress(blob.archive(), blob.bytes))
   return digest
 }
 

@@ -35,6 +35,7 @@ import { withReplicas } from './scale.ts'
 import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
 import { exitOptions, runUntilExit, waitsForExit } from './until-exit.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
+import { withProgress } from '../transfer-progress.ts'
 
 export const uploadOptions = {
   build: {
@@ -256,6 +257,7 @@ export async function planForCluster(
     uploadPaths: args.upload ?? [],
     rebuilds: args.build === true,
     mayBuild: args.build !== false,
+    withProgress: (chunks, bytes) => withProgress(args, chunks, bytes),
     progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
   }
   return { plan, planOptions, loaded, current, prepare }

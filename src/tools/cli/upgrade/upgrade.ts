@@ -17,6 +17,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { duration, tableOptions, text, words } from '../options.ts'
 import { type Column, printJson, printResult, printTable, type TableArguments } from '../output.ts'
 import type { CheckedFile } from '../environment.ts'
+import { withProgress } from '../transfer-progress.ts'
 
 type MachineRow = UpgradeResponse['machines'][number]
 
@@ -123,8 +124,12 @@ async function upgradeImage(
   const node = openNode(args)
   environment.stderr(describeMissedMachines(await node.getUpgrade(), image.name))
   if (args.yes !== true) return showImagePlan(args, node, image, sha256)
-  const { chunks } = await environment.openFile(path)
-  const response = await node.startImageUpgrade(chunks, { sha256, interval, name: image.name })
+  const { chunks, bytes } = await environment.openFile(path)
+  const response = await node.startImageUpgrade(withProgress(args, chunks, bytes), {
+    sha256,
+    interval,
+    name: image.name,
+  })
   return follow(args, node, response, args.block)
 }
 
@@ -141,8 +146,13 @@ async function upgradeBinaries(args: StartArguments, files: readonly CheckedFile
   )
   const sha256 = files.map((file) => file.sha256).join()
   const plan = { version: binaries[0]?.version ?? '', sha256, machines }
+  const bytes = files.reduce((sum, { size }) => sum + size, 0)
   const upload = () =>
-    node.startUpgrade(read(files), { sha256, interval, size: files.map(({ size }) => size).join() })
+    node.startUpgrade(withProgress(args, read(files), bytes), {
+      sha256,
+      interval,
+      size: files.map(({ size }) => size).join(),
+    })
   if (machines.length > 0) {
     environment.stderr(describeMissedMachines(await node.getUpgrade(), undefined))
     return args.yes === true

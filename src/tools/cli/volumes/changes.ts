@@ -6,14 +6,8 @@ import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
 import { word, yesOption } from '../options.ts'
 import { printResult } from '../output.ts'
-import {
-  begin,
-  finish,
-  follow,
-  isRunning,
-  type VolumeArguments,
-  withProgress,
-} from './operation.ts'
+import { begin, finish, follow, isRunning, type VolumeArguments } from './operation.ts'
+import { withProgress } from '../transfer-progress.ts'
 
 /** The time for the request that ends an export after Ctrl-C. */
 const cancelTimeoutMs = 5000

@@ -10,11 +10,12 @@ import type {
 import { confirm } from '../cluster/prompt.ts'
 import type { GlobalArguments } from '../command.ts'
 import { durationText, sizeText } from '../format.ts'
-import { followWork, ProgressLine } from '../jobs/progress.ts'
+import { followWork } from '../jobs/progress.ts'
 import { openNode } from '../node-client.ts'
-import { pollMs, waitOptions } from '../unit-changes/options.ts'
+import { waitOptions } from '../unit-changes/options.ts'
 import { launchOutcome } from '../unit-changes/outcomes.ts'
 import { waitForUnits } from '../unit-changes/wait-for-units.ts'
+import { bytesText } from '../transfer-progress.ts'
 
 /** Estimates assume the speed of a 1 Gbit/s network. */
 export const copyBytesPerMs = 100_000
@@ -39,37 +40,12 @@ export function planLines(plan: VolumePlan): string[] {
   return [title, `  stops ${listNames(units)} for ${time}`]
 }
 
-const bytesText = (bytes: number, total = 0): string =>
-  `${sizeText(bytes)}${total < bytes ? '' : ` of ${sizeText(total)}`}`
-
 /** Such as `copying, 12.0 MiB of 1.2 GiB`. */
 export const phaseText = ({ phase, bytes, totalBytes, error }: VolumeOperationRow): string =>
   `${phase}${error ? `: ${error.message}` : bytes === 0 ? '' : `, ${bytesText(bytes, totalBytes)}`}`
 
 export const isRunning = ({ phase }: VolumeOperationRow): boolean =>
   ['preparing', 'stopping', 'copying', 'installing'].includes(phase)
-
-/** Shows how much of an archive has passed. */
-export async function* withProgress(
-  { environment, json }: GlobalArguments,
-  chunks: AsyncIterable<Uint8Array>,
-  totalBytes?: number,
-): AsyncGenerator<Uint8Array> {
-  const line = new ProgressLine(environment)
-  let bytes = 0
-  let shownMs = environment.monotonicMs()
-  try {
-    for await (const chunk of chunks) {
-      yield chunk
-      bytes += chunk.length
-      if (json || environment.monotonicMs() < shownMs + pollMs) continue
-      shownMs = environment.monotonicMs()
-      line.show(`transferring, ${bytesText(bytes, totalBytes)}`)
-    }
-  } finally {
-    line.clear()
-  }
-}
 
 /** Resolves when the operation has made its change, or has failed. */
 export const follow = (args: VolumeArguments, id: string): Promise<VolumeOperationRow> =>
