@@ -4,7 +4,7 @@
  * unknown version.
  */
 import { type Static, type TSchema } from 'typebox'
-import { parseJson } from '../../base/encoding/parse-json.ts'
+import { decodeValue } from './decode.ts'
 import { schemaGuard, withKnownFields } from './schema-guard.ts'
 import { assert, AssertionError } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -25,7 +25,7 @@ export interface RecordKind<T, Parts extends readonly string[]> {
   put(value: T, ...parts: Parts): Operation
   /** Removes the unknown fields from a value that `read` accepts. */
   clean(value: Uint8Array): Uint8Array
-  /** Undefined when the value is not of this kind, or has an unknown version. */
+  /** Undefined when the value is not of this kind, or has an unknown version. Readers share the value, so it is frozen. */
   read(item: KeyValue): Stored<T> | undefined
 }
 
@@ -80,8 +80,8 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
       utf8(JSON.stringify(withKnownFields(schema, JSON.parse(fromUtf8(value)) as Static<S>))),
     read: (item) => {
       if (!item.key.startsWith(prefix)) return undefined
-      const value = parseJson(fromUtf8(item.value))
-      if (!isValid(value)) return undefined
+      const value = decodeValue(item, isValid)
+      if (value === undefined) return undefined
       return {
         key: item.key,
         value,
