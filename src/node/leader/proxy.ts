@@ -15,12 +15,12 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../cluster-state/cluster-model.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type Decision, unchanged } from '../cluster-state/record-access.ts'
-import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { hostsMax } from '../workloads/hosts.ts'
 import { restorePermissions } from '../workloads/permissions.ts'
 import { decideDeployment, decideProjectRequest } from '../workloads/projects/deployment.ts'
 import { parseServiceFiles } from '../workloads/projects/service-files.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
+import { WantedHosts } from './overlay/wanted-hosts.ts'
 import { Runner } from './runner.ts'
 
 const writesMax = 100
@@ -36,13 +36,13 @@ export class ProxyController {
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
   readonly #runner: Runner
-  /** The services of which a revision may have host names. */
-  readonly #services = new Set<string>()
+  readonly #wanted: WantedHosts
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, model: ClusterModel) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
+    this.#wanted = new WantedHosts(model)
     this.#runner = new Runner(context, leaderTerm, {
       pass: () => this.#run(),
       retry: { message: 'cannot update the proxy', level: 'warn', afterMs: 100, afterMsMax: 5000 },
@@ -51,7 +51,7 @@ export class ProxyController {
 
   start(): void {
     this.#model.onChange((...change) => {
-      if (this.#concerns(...change)) this.#runner.wake()
+      if (this.#wanted.noteChange(...change) || this.#concerns(...change)) this.#runner.wake()
     })
   }
 
@@ -61,10 +61,7 @@ export class ProxyController {
     if (view === model.settings || view === model.machines) return model.hosts.items.size > 0
     if (![model.revisions, model.units, model.services, model.statuses].includes(view as never))
       return false
-    const service = serviceOf(view.kind.partsOf(key)[0] ?? '')
-    if (model.revisions.items.get(key)?.value.file.includes('ServiceHost'))
-      this.#services.add(service)
-    return service === proxyService || (view !== model.statuses && this.#services.has(service))
+    return serviceOf(view.kind.partsOf(key)[0] ?? '') === proxyService
   }
 
   async #run(): Promise<void> {
@@ -74,7 +71,7 @@ export class ProxyController {
     await this.#model.reached(0)
     // A claim that arrives during this pass then fails the guards.
     const stored = new Map(this.#model.hosts.items)
-    const wanted = await slices.runToEnd(this.#wantedHosts())
+    const wanted = await slices.runToEnd(this.#wanted.list())
     if (this.#model.revision === undefined || this.#leaderTerm.signal.aborted) return
     const writes = await this.#decideHosts(
       [...stored.values()].map(({ value }) => value),
@@ -82,33 +79,6 @@ export class ProxyController {
     )
     const compare = writes.map(({ key }) => unchanged(key, stored.get(key)))
     await this.#commit(writes.length > 0 ? { compare, then: writes } : await this.#decideProxy())
-  }
-
-  /** The host names in the files that services and units have, or wait for. Yields after each unit. */
-  *#wantedHosts(): Generator<undefined, readonly HostRecord[]> {
-    const model = this.#model
-    const all = new Map<string, HostRecord>()
-    for (const service of this.#services) {
-      const record = model.services.get(service)?.value
-      const counted = record?.kind === 'counted' ? record : undefined
-      const add = (name: string, revision: string | undefined): void => {
-        const file = revision && model.revisions.get(service, revision)?.value.file
-        if (!revision || !file) return
-        for (const { host } of unitFileOf({ name, revision, hash: '', file }).overlay?.hosts ??
-          []) {
-          const project = counted && { project: counted.project }
-          all.set(`${host} ${service}`, { v: 1, host, service, ...project })
-        }
-      }
-      if (counted && counted.desired !== 'removed') add(service, counted.target.revision)
-      for (const name of [...model.unitsOf(service)].filter((each) => !each.includes('@.'))) {
-        const unit = model.units.get(name)?.value
-        for (const each of [unit, unit?.next, ...(unit?.behind ?? [])]) add(name, each?.revision)
-        yield undefined
-      }
-      if ([...model.revisionsOf(service)].length === 0) this.#services.delete(service)
-    }
-    return [...all.values()]
   }
 
   /** Also adds the names that no request has claimed, such as those of instances that a controller has changed. */

@@ -96,7 +96,11 @@ export function describeService(
   const { isGlobal, overlay } = unitFileOf(unit)
   const replicas = units
     .filter(({ desired }) => desired === 'launched')
-    .reduce((sum, each) => sum + (isGlobal ? [...model.machinesOf(each.name)].length : 1), 0)
+    .reduce(
+      (sum, each) =>
+        sum + (unitFileOf(each).isGlobal ? [...model.machinesOf(each.name)].length : 1),
+      0,
+    )
   const id = toHex(sha1(utf8(`${unit.hash} ${replicas}`))).slice(0, 12)
   if (earlier?.id === id) return earlier
   const createdMs =

@@ -1,0 +1,125 @@
+/** The units that are in the overlay, and what their files ask of it. */
+import { Pairs } from '../../../base/collections/pairs.ts'
+import { byInstance, serviceOf } from '../../../base/units/services.ts'
+import type { Claims } from '../../../core/network/endpoints.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+
+export function claimsOf({ services }: ClusterModel, unit: UnitRecord): Claims {
+  const { overlay: settings, forwardedPorts = [] } = unitFileOf(unit)
+  const service = serviceOf(unit.name)
+  return {
+    unit: unit.name,
+    service,
+    project: projectOf(services, service),
+    settings,
+    forwardedPorts,
+  }
+}
+
+function projectOf(services: ClusterModel['services'], service: string): string | undefined {
+  const record = services.get(service)?.value
+  return record?.kind === 'counted' ? record.project : undefined
+}
+
+const needsOverlay = (unit: UnitRecord): boolean =>
+  (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
+
+/** Has all that decides the records of services and the owners of ports. The replicas of a service usually share it. */
+function idOf({ service, settings, forwardedPorts }: Claims): string {
+  const networks = settings?.networks.map(({ name, serviceAliases }) => [name, serviceAliases])
+  return JSON.stringify([
+    service,
+    networks,
+    settings?.hasVirtualAddress,
+    settings?.ports,
+    forwardedPorts,
+  ])
+}
+
+export class UnitClaims {
+  readonly #model: ClusterModel
+  /** By name, including templates. */
+  readonly #units = new Map<string, UnitRecord>()
+  /** Those of `#units` with `ClusterSocket=`. */
+  readonly #socketUnits = new Map<string, UnitRecord>()
+  /** By `idOf`. Invariant: has exactly the ids of `#unitIds`, and of `#serviceIds`. */
+  readonly #distinct = new Map<string, Claims>()
+  readonly #unitIds = new Pairs()
+  readonly #serviceIds = new Pairs()
+  readonly #serviceUnits = new Pairs()
+
+  constructor(model: ClusterModel) {
+    this.#model = model
+  }
+
+  get units(): ReadonlyMap<string, UnitRecord> {
+    return this.#units
+  }
+
+  get socketUnits(): ReadonlyMap<string, UnitRecord> {
+    return this.#socketUnits
+  }
+
+  /** One entry stands for all units of a service that claim the same. */
+  get distinct(): readonly Claims[] {
+    return [...this.#distinct.values()]
+  }
+
+  distinctOf(service: string): readonly Claims[] {
+    return [...this.#serviceIds.secondsOf(service)]
+      .flatMap((id) => this.#distinct.get(id) ?? [])
+      .map((claims) => ({ ...claims, project: projectOf(this.#model.services, service) }))
+  }
+
+  /** Without the template, and in the same order on every leader. */
+  unitsOf(service: string): readonly UnitRecord[] {
+    return [...this.#serviceUnits.secondsOf(service)]
+      .toSorted(byInstance)
+      .flatMap((name) => this.#units.get(name) ?? [])
+  }
+
+  /** Reads the unit from the model again. Returns whether the change may concern other services, or the subnets. */
+  update(name: string): boolean {
+    const versions = this.#versionsOf(name)
+    const unit = versions.some(needsOverlay) ? versions[0] : undefined
+    if (unit === undefined && !this.#units.has(name)) return false
+    const isFirst = this.#units.size === 0
+    const hadSocket = this.#socketUnits.delete(name)
+    if (unit === undefined) this.#units.delete(name)
+    else this.#units.set(name, unit)
+    if (unit !== undefined && unitFileOf(unit).hasClusterSocket) this.#socketUnits.set(name, unit)
+    const mayRun = unit !== undefined && !name.includes('@.')
+    this.#serviceUnits.set(serviceOf(name), name, mayRun)
+    const claims = mayRun ? versions.map((each) => claimsOf(this.#model, each)) : []
+    return this.#setClaims(name, claims) || isFirst || hadSocket || this.#socketUnits.has(name)
+  }
+
+  /** Returns whether `#distinct` has changed. */
+  #setClaims(name: string, all: readonly Claims[]): boolean {
+    const wanted = new Map(all.map((claims) => [idOf(claims), claims]))
+    let hasChanged = false
+    for (const id of new Set([...this.#unitIds.secondsOf(name), ...wanted.keys()])) {
+      const claims = wanted.get(id)
+      this.#unitIds.set(name, id, claims !== undefined)
+      const [claimant] = this.#unitIds.firstsOf(id)
+      if (this.#distinct.has(id) === (claimant !== undefined)) continue
+      if (claims === undefined) this.#distinct.delete(id)
+      else this.#distinct.set(id, claims)
+      this.#serviceIds.set(serviceOf(name), id, claims !== undefined)
+      hasChanged = true
+    }
+    return hasChanged
+  }
+
+  /** During its update, a global unit has different files on different machines. */
+  #versionsOf(name: string): readonly UnitRecord[] {
+    const unit = this.#model.units.get(name)?.value
+    if (unit === undefined) return []
+    const others = unit.behind?.flatMap(
+      ({ machines: [id = ''] }) => this.#model.unitOn(name, id) ?? [],
+    )
+    return [unit, ...(others ?? [])]
+  }
+}
