@@ -36,6 +36,8 @@ export class LocalStore implements StoreAccess {
     leaderMachine: undefined,
   }
   isReachable = true
+  /** The number of keys that `range` has returned. */
+  keysRead = 0
 
   apply(command: Command): ApplyResult {
     this.#index += 1
@@ -66,7 +68,9 @@ export class LocalStore implements StoreAccess {
   range: StoreAccess['range'] = async (request, consistency) => {
     if (consistency === 'linearizable') this.#requireQuorum()
     this.#requireReachable()
-    return rangeYielding(() => this.store, request, new TimeSlices(systemClock()))
+    const result = await rangeYielding(() => this.store, request, new TimeSlices(systemClock()))
+    this.keysRead += result.items.length
+    return result
   }
 
   watch: StoreAccess['watch'] = (request, signal) => this.#hub.watch(request, signal)

@@ -62,8 +62,8 @@ export interface ClusterRecords {
  */
 const attemptsMax = 3
 
-/** `prefix` chooses services and units. `only` chooses units, with their placements and states. */
-type Selection = Pick<UnitQuery, 'prefix' | 'only'>
+/** `prefix` chooses services and units. `only` and `except`, which needs a `prefix`, choose units, with their placements and states. */
+type Selection = Pick<UnitQuery, 'prefix' | 'except' | 'only'>
 
 /** Rejects as `StoreAccess.range` does. */
 export async function readCluster(
@@ -99,7 +99,7 @@ export async function readClusterWithFiles(
 async function readOnce(
   store: RecordReader,
   consistency: Consistency,
-  { prefix = '', only }: Selection,
+  { prefix = '', except, only }: Selection,
 ): Promise<ClusterRecords> {
   const settingsKey = { key: keyspace.clusterSettings.key('cluster') }
   const first = await store.range(settingsKey, consistency)
@@ -113,10 +113,12 @@ async function readOnce(
     if (prefix === '') return listRecords(store, kind, 'local', { at, only })
     const found: (readonly Stored<T>[])[] = []
     for (const { value } of machines)
-      found.push(await listRecords(store, kind, 'local', { at, under: [value.id], prefix, only }))
+      found.push(
+        await listRecords(store, kind, 'local', { at, under: [value.id], prefix, except, only }),
+      )
     return found.flat()
   }
-  const units = await listUnits(store, { at, prefix, only })
+  const units = await listUnits(store, { at, prefix, except, only })
   const services = await listRecords<Service>(store, keyspace.services, 'local', { at, prefix })
   const placements = await readByMachine<PlacementRecord>(keyspace.placements)
   const states = await readByMachine<UnitStateRecord>(keyspace.states)

@@ -164,6 +164,8 @@ interface ListOptions {
   readonly under?: readonly string[]
   /** The beginning of the part of the key that follows `under`. */
   readonly prefix?: string
+  /** Longer beginnings than `prefix`, of the keys that are not read. None of them begins with another. */
+  readonly except?: readonly string[] | undefined
   readonly at?: Revision
   /** Chooses records by the last part of their keys. The others are not parsed. */
   readonly only?: ((name: string) => boolean) | undefined
@@ -174,16 +176,29 @@ export async function listRecords<T>(
   store: Pick<StoreAccess, 'range'>,
   kind: Pick<RecordKind<T, readonly string[]>, 'range' | 'read' | 'under'>,
   consistency: Consistency,
-  { under = [], prefix = '', at, only }: ListOptions = {},
+  { under = [], prefix = '', except = [], at, only }: ListOptions = {},
 ): Promise<readonly Stored<T>[]> {
   const whole = kind.under(...under)
   const key = whole.key + prefix
   const range = prefix === '' ? whole : { key, rangeEnd: prefixEnd(key) }
   const records: Stored<T>[] = []
-  const options = { at, keysOnly: false }
-  await readPages(store, range, consistency, options, (page) => {
+  const onPage = (page: readonly KeyValue[]): void => {
     const chosen = only ? page.filter((item) => only(lastPartOf(item.key))) : page
     records.push(...chosen.flatMap((item) => kind.read(item) ?? []))
-  })
+  }
+  const gaps = except.map((each) => whole.key + each)
+  let listedAt = at
+  for (const part of rangesAround(range, gaps))
+    listedAt = await readPages(store, part, consistency, { at: listedAt, keysOnly: false }, onPage)
   return records
+}
+
+/** The parts of `range` whose keys begin with none of `prefixes`. */
+function* rangesAround(range: KeyRange, prefixes: readonly string[]): Generator<KeyRange> {
+  let { key } = range
+  for (const prefix of prefixes.toSorted()) {
+    yield { ...range, key, rangeEnd: prefix }
+    key = prefixEnd(prefix)
+  }
+  yield { ...range, key }
 }

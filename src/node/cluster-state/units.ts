@@ -115,6 +115,8 @@ export interface UnitQuery {
   readonly service?: string
   /** Only the units whose names begin with this text, which has no `@`. Not together with `service`. */
   readonly prefix?: string
+  /** Not the instances of these templates, such as `shop-web@`. Each begins with `prefix`. */
+  readonly except?: readonly string[] | undefined
   /** Only the units with these names. */
   readonly only?: ((unit: string) => boolean) | undefined
   readonly at?: Revision
@@ -123,7 +125,7 @@ export interface UnitQuery {
 /** Lists units from this node's copy of the store. */
 export async function listUnits(
   store: RecordReader,
-  { service, prefix = '', only, at }: UnitQuery = {},
+  { service, prefix = '', except, only, at }: UnitQuery = {},
 ): Promise<readonly Stored<UnitRecord>[]> {
   const options = { prefix, at: at ?? (await store.range({ key: units.prefix }, 'local')).revision }
   const under = service === undefined ? [] : [service]
@@ -139,7 +141,11 @@ export async function listUnits(
       return undefined
     return withFile(unit, (key) => files.get(key))
   }
-  return listRecords(store, { range, read, under: () => range }, 'local', { ...options, only })
+  return listRecords(store, { range, read, under: () => range }, 'local', {
+    ...options,
+    except,
+    only,
+  })
 }
 
 /**

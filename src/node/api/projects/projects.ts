@@ -109,6 +109,11 @@ const statusQuery = Type.Object({
       description: 'Respond only when the verdict is no longer `progressing`, or after this time.',
     }),
   ),
+  brief: Type.Optional(
+    Type.Boolean({
+      description: 'While the verdict is `progressing`, leave out the units of large services.',
+    }),
+  ),
   service: Type.Optional(serviceNames('Judge only these services. The default is all.')),
   number: Type.Optional(
     Type.Integer({

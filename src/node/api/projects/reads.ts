@@ -47,11 +47,17 @@ import { readAvailability } from './availability.ts'
 /** A waiting request reads the status again after this time, or after `pauseFactor` times the duration of a read. */
 const pollMs = 250
 const pauseFactor = 10
+/** A brief status leaves out the units of a service with more replicas. */
+const briefReplicasMax = 100
+
+const isLarge = ({ name, counts }: ServiceRow): boolean =>
+  name.includes('@') && counts.wanted > briefReplicasMax
 
 export async function listProjects(
   context: ApiContext,
   permissions: Permissions,
   onlyName = permissions.limits?.project,
+  isBrief = false,
 ): Promise<ProjectsResponse> {
   requireAccessToProject(permissions, onlyName ?? '')
   const view = await readMemberView(context)
@@ -62,7 +68,9 @@ export async function listProjects(
   )
   const all = await listRecords(context.store, projects, 'local')
   const prefix = isProjectName(onlyName ?? '') ? `${onlyName}-` : ''
-  const records = await readClusterWithFiles(context, 'local', { prefix })
+  const omitted = isBrief ? services.get(onlyName)?.filter(isLarge) : undefined
+  const except = omitted?.map(({ name }) => name.slice(0, name.indexOf('@') + 1))
+  const records = await readClusterWithFiles(context, 'local', { prefix, except })
   const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
   const rows: ProjectRow[] = []
   for (const { value } of all) {
@@ -169,19 +177,20 @@ function networksOf(units: readonly UnitRecord[]): ProjectRow['networks'] {
 export interface StatusQuery {
   readonly service?: readonly string[]
   readonly number?: number
+  readonly brief?: boolean
 }
 
-/** Rejects with JGD_NOT_FOUND. */
+/** With `hasMoreUnits`, only the verdict `progressing` is certain. Rejects with JGD_NOT_FOUND. */
 export async function readStatus(
   context: ApiContext,
   permissions: Permissions,
   name: string,
-  { service: names, number }: StatusQuery,
+  { service: names, number, brief = false }: StatusQuery,
 ): Promise<ProjectStatus> {
   const {
     projects: [project],
     ...listing
-  } = await listProjects(context, permissions, name)
+  } = await listProjects(context, permissions, name, brief)
   if (project === undefined) throw unknownProjectError(name)
   const { services, history, units } = project
   await requireServices(
@@ -205,6 +214,7 @@ export async function readStatus(
     verdict,
     ...(service !== undefined && { service }),
     ...(reason !== undefined && { reason }),
+    ...(brief && services.some(isLarge) && { hasMoreUnits: true }),
     ...listing,
     project,
   }
@@ -256,13 +266,16 @@ export async function waitForStatus(
   const untilMs = clock.monotonicMs() + waitMs
   // The client may have deployed through another node. This node's copy must not give the verdict on an earlier revision.
   if (waitMs > 0) await readRecord(store, projects, name)
+  const read = (brief: boolean) => readStatus(context, permissions, name, { ...query, brief })
   for (;;) {
     const startMs = clock.monotonicMs()
-    const status = await readStatus(context, permissions, name, query)
+    const isLast = startMs >= untilMs
+    let status = await read(query.brief === true || !isLast)
+    if (status.hasMoreUnits && status.verdict !== 'progressing') status = await read(false)
     const nowMs = clock.monotonicMs()
-    if (status.verdict !== 'progressing' || nowMs >= untilMs) return status
+    if (status.verdict !== 'progressing' || isLast) return status
     const pauseMs = Math.max(pollMs, (nowMs - startMs) * pauseFactor)
-    await sleep(clock, Math.ceil(Math.min(pauseMs, untilMs - nowMs)), signal)
+    await sleep(clock, Math.ceil(Math.min(pauseMs, Math.max(0, untilMs - nowMs))), signal)
     if (signal.aborted) return status
   }
 }

@@ -114,6 +114,11 @@ export const projectStatusSchema = namedSchema(
     ),
     service: Type.Optional(string('The service that is not ready.')),
     reason: Type.Optional(string('What that service waits for, or the cause of the rollback.')),
+    hasMoreUnits: Type.Optional(
+      Type.Boolean({
+        description: '`brief` has left out units, and the networks and host names of their files.',
+      }),
+    ),
     ...listingSchema.properties,
     project: projectRowSchema,
   },

@@ -32,6 +32,11 @@ import { readServiceUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { JangadaError } from '../../../base/errors.ts'
 
+const unitPrefix = Type.String({
+  pattern: '^[\\w.-]{0,256}$',
+  description: 'The node may leave out the units whose names do not begin with this text.',
+})
+
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
     method: 'GET',
@@ -44,18 +49,19 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       querystring: Type.Object({
         project: Type.Optional(Type.String({ description: 'Only the services of this project.' })),
         units: Type.Optional(boolean('Also list the units of each service. This reads all units.')),
+        prefix: Type.Optional(unitPrefix),
         brief: Type.Optional(
           boolean('In a large cluster, list only a few units of each revision.'),
         ),
       }),
       responses: { 200: servicesResponseSchema },
     },
-    handler: async ({ query: { project, units, brief }, caller }) => {
+    handler: async ({ query: { project, units, ...selection }, caller }) => {
       const view = await readMemberView(context)
       const all = await readServiceRows(timeSlicedReader(context))
       const rows = all.filter((row) => (project ?? row.project) === row.project)
       const visible = await visibleRows(context, permissionsOf(caller), rows)
-      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller), brief))
+      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller), selection))
       const services = unitsOf ? visible.map((row) => ({ ...row, ...unitsOf(row.name) })) : visible
       return { revision: view.revision, stale: stalenessOf(view), services }
     },

@@ -55,12 +55,14 @@ async function readOmitted(context: StoreContext) {
 export async function readServiceUnits(
   context: StoreContext,
   permissions: Permissions,
-  isBrief = false,
+  { brief = false, prefix = '' }: { readonly brief?: boolean; readonly prefix?: string },
 ): Promise<(service: string) => { units: readonly ServiceUnit[]; hasMoreUnits?: true }> {
   // A limited token might see none of the samples.
-  const omitted = isBrief && !permissions.limits ? await readOmitted(context) : undefined
+  const omitted = brief && !permissions.limits ? await readOmitted(context) : undefined
   const only = omitted && ((unit: string) => !omitted.units.has(unit))
-  const records = await readClusterWithFiles(context, 'local', { only })
+  // The redaction for a limited token needs the records of all units that a message may name.
+  const selection = permissions.limits ? {} : { prefix, only }
+  const records = await readClusterWithFiles(context, 'local', selection)
   const { visible, redactOthers } = visibleTo(permissions, records)
   const allProjects = await listRecords(context.store, projects, 'local')
   const byName = new Map(allProjects.map(({ value }) => [value.name, value]))

@@ -119,7 +119,7 @@ async function waitUntilReady(
   let progress = new Progress(args)
   let isRolledBack = false
   const changed = response.services.flatMap(({ name, change }) => (change === 'none' ? [] : name))
-  const query = { service: [...start], number: response.number }
+  const query = { service: [...start], number: response.number, brief: true }
   for (let known = response.status; ; known = undefined) {
     const askedMs = environment.monotonicMs()
     const status = known ?? (await progress.read(() => node.getProjectStatus(project, query)))
@@ -139,11 +139,12 @@ async function waitUntilReady(
     )
     progress.show(shown.flatMap((each) => progressLines(state, each)))
     if (verdict !== 'progressing' || progress.isStalled()) {
-      environment.stderr(await failureLines(node, status))
+      const whole = status.hasMoreUnits ? await readState(node, project) : state
+      environment.stderr(await failureLines(node, { ...status, project: whole }))
       const isUnplaced = verdict === 'no-machine' && !isRolledBack
-      return { state, code: verdict === 'ready' ? 0 : isUnplaced ? noMachineCode : 1 }
+      return { state: whole, code: verdict === 'ready' ? 0 : isUnplaced ? noMachineCode : 1 }
     }
-    // The status of a large project is expensive for the node.
+    // A slow node is asked less often.
     const pauseMs = Math.min(3 * (environment.monotonicMs() - askedMs), pauseMsMax)
     await environment.sleep(Math.max(pollMs, pauseMs))
     if (!environment.signal.aborted) continue

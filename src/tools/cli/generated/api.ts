@@ -3096,6 +3096,8 @@ export interface ProjectStatus {
   service?: string
   /** What that service waits for, or the cause of the rollback. */
   reason?: string
+  /** `brief` has left out units, and the networks and host names of their files. */
+  hasMoreUnits?: boolean
   /** The revision of the store at which the data was read. */
   revision: number
   /** False when the response is current; otherwise its age. */
@@ -5696,6 +5698,11 @@ export abstract class Operations {
       project?: string
       /** Also list the units of each service. This reads all units. */
       units?: boolean
+      /**
+       * Read and list only the units whose names begin with this text.
+       * @pattern ^[\w.-]{0,256}$
+       */
+      prefix?: string
       /** In a large cluster, list only a few units of each revision. */
       brief?: boolean
     }>,
@@ -5771,6 +5778,8 @@ export abstract class Operations {
        * @max 3600000
        */
       waitMs?: number
+      /** While the verdict is `progressing`, leave out the units of large services. */
+      brief?: boolean
       /**
        * Judge only these services. The default is all.
        * @maxItems 200

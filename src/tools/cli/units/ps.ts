@@ -130,6 +130,18 @@ async function chooseServices(
   })
 }
 
+/** A text with which all units begin that `words` name, so that the node need not read the others. */
+async function commonPrefix(node: NodeClient, words: readonly string[]): Promise<string> {
+  if (words.length === 0) return ''
+  const { services } = await node.listServices()
+  const named = words.map((word) => services.filter((service) => isNamedBy(word, service)))
+  if (named.some(({ length }) => length === 0)) return ''
+  const names = named.flat().map(({ name }) => name)
+  let prefix = /^[\w.-]*/.exec(names[0] ?? '')?.[0] ?? ''
+  for (const name of names) while (!name.startsWith(prefix)) prefix = prefix.slice(0, -1)
+  return prefix
+}
+
 export const ps = defineCommand({
   command: 'ps [names..]',
   describe: 'List the services of the cluster, or the units of some',
@@ -152,7 +164,8 @@ export const ps = defineCommand({
     const { environment, names, all = false } = args
     const brief = names.length === 0 && !args.json
     const node = openNode(args)
-    const response = await node.listServices({ units: true, brief })
+    const prefix = await commonPrefix(node, names)
+    const response = await node.listServices({ units: true, brief, ...(prefix && { prefix }) })
     const services =
       names.length > 0
         ? await chooseServices(node, response.services, names)

@@ -432,3 +432,25 @@ t.test('a revision keeps the Compose text of its services, within a limit', asyn
   await deploy(node, 3, [web(long), { ...service('worker'), composeText: long }])
   t.same(await texts(), ['xxx', undefined])
 })
+
+t.test('a brief status costs the same for any number of replicas', async (t) => {
+  const keysRead: number[] = []
+  for (const replicas of [101, 300]) {
+    const node = startRollouts(t, await makeNode())
+    node.store.put(machine(ids.n2, 'n2'))
+    await deploy(node, 0, [service('db'), service('web', unitFile(), replicas), service('worker')])
+    node.store.put(...(await unitNames(node)).map((name) => placement(name, ids.n2)))
+    const status = async (query: string) =>
+      (await node.ask('GET', `/v1/projects/shop/status?${query}`)).value
+    t.equal((await status('waitMs=1')).project.units.length, replicas + 2)
+    node.store.keysRead = 0
+    const brief = await status('brief=true')
+    keysRead.push(node.store.keysRead)
+    t.has(brief, { verdict: 'progressing', hasMoreUnits: true })
+    t.has(brief.project.units, [
+      { service: 'db', machine: ids.n2 },
+      { service: 'worker', machine: ids.n2 },
+    ])
+  }
+  t.equal(keysRead[0], keysRead[1])
+})

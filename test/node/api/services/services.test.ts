@@ -87,3 +87,24 @@ t.test('brief responses leave out units, but no revision and no count', async (t
     'a limited token counts only its own units',
   )
 })
+
+t.test('"ps NAME" does not read the units of other services', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  const names = Array.from({ length: 200 }, (_, at) => `web@${at}.service`)
+  for (const name of ['db.service', 'dns.service', ...names]) {
+    const unit = {
+      v: 1,
+      name,
+      file: unitFile(),
+      hash: 'h',
+      desired: 'launched',
+      submittedMs: 0,
+    } as const
+    node.store.put(units.put(unit, name), placement(name, ids.n2))
+  }
+  for (const service of ['db.service', 'dns.service', 'web@.service']) await judge(node, service, 1)
+  node.store.keysRead = 0
+  t.match((await jangada('ps db dns')).out, /\ndb .* n2.*\ndns .* n2/)
+  t.ok(node.store.keysRead < 100, `${node.store.keysRead} keys`)
+  t.match((await jangada('ps db web')).out, /\ndb [^]*199/)
+})

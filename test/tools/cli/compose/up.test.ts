@@ -539,3 +539,13 @@ t.test('a built image has its architecture, and another platform builds it again
   const refusal = { code: 1, err: /Building app[^]*arm64.*JGD_CONFLICT/ }
   t.match(await compose('up --no-wait'), refusal, 'no machine could run the new image')
 })
+
+t.test('"up" lists all containers of a large service, also when it gives up', async (t) => {
+  const large = 'web: {image: "web:1", deploy: {replicas: 101}}'
+  const ready = await setUpShop(t)
+  ready.write(large)
+  t.match(await ready.compose('up'), { code: 0, out: /web-101 / })
+  const slow = await setUpShop(t, () => 'waits')
+  slow.write(large)
+  t.match(await slow.compose('up --wait-timeout 5'), { code: 1, out: /web-101 / })
+})
