@@ -36,6 +36,9 @@ export function hadMassLoss(lostAtMs: readonly number[], machines: number): bool
   })
 }
 
+/** Each plan goes over all units that wait. So they start in batches, about two a second. */
+const batchOf = (perSecond: number): number => Math.max(1, Math.floor(perSecond / 2))
+
 /** Limits the starts of units: `perSecond` on average, with bursts of at most that many. */
 export class ReplacementBudget {
   #tokens: number
@@ -47,21 +50,22 @@ export class ReplacementBudget {
     this.#atMs = nowMs
   }
 
-  /** The whole number of units that may start now. */
+  /** The whole number of units that may start now: none, or at least a batch. */
   allowance(perSecond: number, nowMs: number): number {
     const newTokens = (Math.max(0, nowMs - this.#atMs) / 1000) * perSecond
     this.#tokens = Math.min(Math.max(1, perSecond), this.#tokens + newTokens)
     this.#atMs = nowMs
     // A sum of small floating-point parts can be slightly below the whole number.
-    return Math.floor(this.#tokens + 1e-9)
+    const whole = Math.floor(this.#tokens + 1e-9)
+    return whole < batchOf(perSecond) ? 0 : whole
   }
 
   take(count: number): void {
     this.#tokens -= count
   }
 
-  /** The time until one more unit may start; at least 1. */
+  /** The time until the next batch may start; at least 1. */
   waitMs(perSecond: number): number {
-    return Math.max(1, Math.ceil(((1 - this.#tokens) / perSecond) * 1000))
+    return Math.max(1, Math.ceil(((batchOf(perSecond) - this.#tokens) / perSecond) * 1000))
   }
 }

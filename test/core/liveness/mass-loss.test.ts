@@ -52,9 +52,9 @@ t.test(
     t.equal(rate.allowance(10, 0), 10)
     rate.take(10)
     t.equal(rate.allowance(10, 0), 0)
-    t.equal(rate.waitMs(10), 100)
-    t.equal(rate.allowance(10, 99), 0)
-    t.equal(rate.allowance(10, 100), 1)
+    t.equal(rate.waitMs(10), 500)
+    t.equal(rate.allowance(10, 499), 0)
+    t.equal(rate.allowance(10, 500), 5)
     t.equal(rate.allowance(10, 60_000), 10, 'unused allowance does not accumulate')
     t.equal(
       rate.allowance(10, 50_000),
@@ -71,4 +71,17 @@ t.test('a rate of 0.5 per second allows one start every two seconds', async (t) 
   t.equal(rate.waitMs(0.5), 2000)
   t.equal(rate.allowance(0.5, 1999), 0)
   t.equal(rate.allowance(0.5, 2000), 1)
+})
+
+t.test('units start in few batches, however often the leader plans', async (t) => {
+  const rate = new ReplacementBudget(25, 0)
+  let started = 0
+  let batches = 0
+  for (let nowMs = 0; nowMs <= 12_000; nowMs += 10) {
+    const count = rate.allowance(25, nowMs)
+    rate.take(count)
+    started += count
+    if (count > 0) batches += 1
+  }
+  t.same({ started, batches }, { started: 25 + 12 * 25, batches: 26 })
 })

@@ -15,6 +15,9 @@ import type { WatchRequest } from '../store-access.ts'
 /** A member serves at most 500 machines a second, and fewer while its event loop is slow. */
 const turnsAtOnce = 10
 const turnMs = 20
+/** A turn with many records lasts longer, so that a member sends about 25,000 a second. All subnets may be new at once. */
+const turnMsPerRecord = 0.4
+const turnMsMax = 500
 /** Enough for 20,000 machines. */
 const cachedMax = 60_000
 
@@ -26,6 +29,8 @@ export class ServedSummaries {
   readonly #limit = new ConcurrencyLimit(turnsAtOnce)
   /** By machine, so that one with many watches cannot delay the others. */
   readonly #turns = new Map<string, Promise<void>>()
+  /** The records that were sent to each machine whose turn has just begun. */
+  readonly #sent = new Map<string, number>()
 
   constructor(member: Pick<Member, 'store' | 'watch'>, clock: Clock) {
     this.#member = member
@@ -50,8 +55,12 @@ export class ServedSummaries {
     signal: AbortSignal,
   ): AsyncGenerator<EventBatch> {
     const pacing = { isNews: this.#isNews, untilTurn: () => this.#turnOf(machine) }
-    for await (const batch of this.#member.watch(request, signal, pacing))
-      yield { ...batch, events: batch.events.flatMap(this.#newsOf) }
+    for await (const batch of this.#member.watch(request, signal, pacing)) {
+      const events = batch.events.flatMap(this.#newsOf)
+      const sent = this.#sent.get(machine)
+      if (sent !== undefined) this.#sent.set(machine, sent + events.length)
+      yield { ...batch, events }
+    }
   }
 
   readonly #isNews = (event: StoreEvent): boolean => this.#newsOf(event).length > 0
@@ -76,10 +85,14 @@ export class ServedSummaries {
     if (waiting !== undefined) return waiting
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#turns.set(machine, promise)
-    void this.#limit.run(() => {
+    void this.#limit.run(async () => {
       this.#turns.delete(machine)
+      if (!this.#sent.has(machine)) this.#sent.set(machine, 0)
       resolve()
-      return sleep(this.#clock, turnMs)
+      await sleep(this.#clock, turnMs)
+      const totalMs = Math.min((this.#sent.get(machine) ?? 0) * turnMsPerRecord, turnMsMax)
+      this.#sent.delete(machine)
+      if (totalMs > turnMs) await sleep(this.#clock, Math.ceil(totalMs - turnMs))
     })
     return promise
   }

@@ -1,10 +1,12 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { revision } from '../../../../src/base/ids.ts'
-import { machines } from '../../../../src/core/records/keyspace.ts'
+import { machines, overlaySubnets } from '../../../../src/core/records/keyspace.ts'
 import { machineSummaries } from '../../../../src/core/records/summaries.ts'
 import type { EventBatch } from '../../../../src/core/store/types.ts'
 import { ServedSummaries } from '../../../../src/node/replica/store/served-summaries.ts'
+import { WatchHub } from '../../../../src/node/replica/member/watch-hub.ts'
+import { LocalStore } from '../../../support/local-store.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { clusterInvariants } from '../../../sim/invariants/all.ts'
 import { write } from '../../../sim/helpers/cluster-helpers.ts'
@@ -99,4 +101,28 @@ t.test('a worker gets only summaries, both in its list and in its watch', async 
   const known = cluster.machines[3]!.process!.core!.machines
   t.equal(known.get(id)?.value.name, 'watched')
   t.notOk(known.values.some((each) => 'cpus' in each))
+})
+
+t.test('new subnets for all machines reach a few machines at a time', async (t) => {
+  const local = new LocalStore()
+  const hub = new WatchHub(() => local.store)
+  const member = { store: local.store, watch: hub.watch.bind(hub) }
+  const summaries = new ServedSummaries(member, machine.process!.clock)
+  const ids = Array.from({ length: 250 }, (_, at) => String(at).padStart(32, '0'))
+  const request = { ...overlaySubnets.range, fromRevision: revision(local.store.revision + 1) }
+  let records = 0
+  const receive = async (watcher: string): Promise<void> => {
+    const { value } = await summaries.watch(watcher, request, new AbortController().signal).next()
+    records += (value as EventBatch).events.length
+  }
+  for (const each of ids) void receive(each)
+  await cluster.runFor(10)
+  local.put(...ids.map((each) => overlaySubnets.put({ v: 1, machine: each, subnet: '' }, each)))
+  for await (const batch of local.watch(request, new AbortController().signal)) {
+    hub.publish(batch)
+    break
+  }
+  await cluster.runFor(950)
+  t.ok(records <= 25_000, `${records} records in the first second`)
+  t.ok(await cluster.runUntil(() => records === 250 * 250, 3000))
 })
