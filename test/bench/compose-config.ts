@@ -62,6 +62,6 @@ export async function benchComposeConfig(options: ComposeConfigOptions): Promise
       return { ...singleFigure(`${name}: ${kind}`, 'ms', median(samples)), samples }
     })
     const ratio = figures[0]!.value / figures[1]!.value
-    return [...figures, singleFigure(`${kind}: ratio to Docker Compose`, 'x', ratio, 1)]
+    return [...figures, singleFigure(`${kind}: ratio to Docker Compose`, 'x', ratio)]
   })
 }

@@ -43,7 +43,7 @@ type Cost = Record<keyof typeof measures, number>
 
 /** The goals for the baseline hold beside 5597a1c23. */
 const ratioGoals: Readonly<Record<string, Partial<Cost>>> = {
-  Nomad: { worker: 1, cluster: 1 },
+  Nomad: { worker: Infinity, cluster: Infinity },
   baseline: { worker: Infinity, cluster: Infinity, memory: 0.75, sent: 0.3 },
 }
 

@@ -23,7 +23,7 @@ export const updatedService = (units: number): Service => ({
   flags: `--label ${updatedLabel}=yes`,
 })
 
-/** Each service in the overlay has a network of its own. */
+/** Each service in the overlay has a network of its own. The first also has a port, which all machines forward. */
 export function allServices(units: number): readonly Service[] {
   const split = (prefix: string, total: number, each: number): Service[] =>
     Array.from({ length: Math.ceil(total / each) }, (_, at) => ({
@@ -35,9 +35,9 @@ export function allServices(units: number): readonly Service[] {
   return [
     large,
     ...split('batch', units - large.replicas - inOverlay, 100),
-    ...split('shop', inOverlay, 20).map((service) => ({
+    ...split('shop', inOverlay, 20).map((service, at) => ({
       ...service,
-      rules: `OverlayNetwork=${service.name}:web\nEndpointMode=vip`,
+      rules: `OverlayNetwork=${service.name}:web\nEndpointMode=vip${at === 0 ? '\nServicePort=8080:80' : ''}`,
     })),
   ]
 }
