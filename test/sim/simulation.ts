@@ -15,6 +15,7 @@ import { clusterInvariants } from './invariants/all.ts'
 import { membersBehind } from './invariants/convergence.ts'
 import { Violation } from './invariants/invariant.ts'
 import { linearizable } from './invariants/linearizable.ts'
+import { checkRestart } from './invariants/restart-changes-nothing.ts'
 import { stolenWorker } from './invariants/stolen-worker.ts'
 import { watches } from './invariants/watches.ts'
 import { leases } from './invariants/leases.ts'
@@ -233,6 +234,8 @@ async function runHistory(cluster: SimulatedCluster, actors: Actors): Promise<nu
     throw new Violation('convergence', membersBehind(cluster).join('; '))
   }
   for (const invariant of cluster.invariants) invariant.atEnd?.()
+  // Only some seeds pay for this. A restart would correct the reports that a stolen worker has forged.
+  if (cluster.seed % 4 === 3 && actors.stolenWorker === undefined) await checkRestart(cluster)
   return recoveryMs
 }
 

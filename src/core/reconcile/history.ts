@@ -9,6 +9,7 @@ import {
   hasCompleted,
   hasFailed,
   isActive,
+  isBeingStarted,
   remainsAfterExit,
 } from '../../base/units/run.ts'
 import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
@@ -139,7 +140,8 @@ export function updateHistory(
 }
 
 /**
- * Rebuilds the history after an agent restart, from the last report of the previous agent process. Handles four cases:
+ * Rebuilds the history after an agent restart, from the last report of the previous agent process. It keeps the counts, and
+ * handles four cases:
  * 1. The previous agent was stopping the container because a required unit was stopped.
  * 2. The previous agent was stopping the old container of a start-first update, and the new container already runs.
  * 3. A unit with `RemainAfterExit=` has exited. As in systemd, it stays active until the next boot, even if its
@@ -164,21 +166,41 @@ function restoreHistory(
       earlierContainerId: reported.containerId,
     }
   }
+  if (!isOfThisPlacement) return undefined
+  const isOfThisBoot = reported.bootId === bootId
+  const history = isOfThisBoot ? restoreCounts(reported, containers, desired) : newHistory(desired)
   const running = containers.filter(isRunning)
-  if (
-    isOfThisPlacement &&
-    isActive(reported) &&
-    running.some(({ id }) => id === reported.containerId)
-  ) {
+  if (isActive(reported) && running.some(({ id }) => id === reported.containerId)) {
     const replaced = running.filter(({ owner }) => owner.hash !== desired.hash)
-    if (replaced.length > 0)
-      return { ...newHistory(desired), stoppedOnPurpose: replaced.map(({ id }) => id) }
+    if (replaced.length > 0) return { ...history, stoppedOnPurpose: replaced.map(({ id }) => id) }
   }
-  if (!isOfThisPlacement || !remainsAfterExit(reported) || reported.bootId !== bootId) {
-    return undefined
-  }
+  if (!remainsAfterExit(reported) || !isOfThisBoot) return history
   const result = { kind: 'exited', containerId: reported.containerId, exitCode: 0 } as const
-  return { ...newHistory(desired), lastRun: { result, atMs: nowMs } }
+  return { ...history, lastRun: { result, atMs: nowMs } }
+}
+
+function restoreCounts(
+  { run, restarts, backoff, outOfMemory, retries = Infinity }: ReportedState,
+  containers: readonly OwnedContainer[],
+  desired: DesiredUnit,
+): UnitHistory {
+  const history = { ...newHistory(desired), restarts, isOutOfMemory: outOfMemory === true }
+  if (backoff === undefined || retries < (desired.retries ?? 0)) return history
+  const exited = containers.filter((each) => hasExited(each) && !isDoneHook(each))
+  // The report includes the exit of the last container, which `withFinishedRun` is about to count again.
+  const isCounted =
+    (run.state === 'exited' || run.state === 'waiting') &&
+    exited.some(({ owner }) => owner.restarts === restarts)
+  return {
+    ...history,
+    shortRuns: Math.max(0, backoff.shortRuns - Number(isCounted)),
+    failures: Math.max(0, backoff.failures - Number(isCounted)),
+    unhealthyRuns: backoff.unhealthyRuns,
+    // The previous agent had begun the restart that follows this exit.
+    stoppedOnPurpose: isBeingStarted({ run })
+      ? exited.filter(({ owner }) => owner.restarts < restarts).map(({ id }) => id)
+      : [],
+  }
 }
 
 /**

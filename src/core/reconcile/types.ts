@@ -293,7 +293,17 @@ type AddedField =
 
 export type ReportedState = Pick<
   UnitStateRecord,
-  'generation' | 'hash' | 'run' | 'oldRun' | 'launchRevision' | 'containerId' | 'bootId'
+  | 'generation'
+  | 'hash'
+  | 'run'
+  | 'oldRun'
+  | 'launchRevision'
+  | 'containerId'
+  | 'bootId'
+  | 'restarts'
+  | 'backoff'
+  | 'outOfMemory'
+  | 'retries'
 >
 
 export interface ReconcileInput {

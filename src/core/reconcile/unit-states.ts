@@ -68,17 +68,25 @@ export function withOldRun(unitState: UnitState, container: OwnedContainer): Uni
 const newest = (view: UnitView): OwnedContainer | undefined =>
   view.containers.toSorted((a, b) => (b.startedAtMs ?? 0) - (a.startedAtMs ?? 0))[0]
 
-const commonFields = (view: UnitView): Pick<UnitState, 'restarts' | 'outOfMemory'> => ({
-  restarts: view.history?.restarts ?? 0,
-  ...(view.history?.isOutOfMemory === true && { outOfMemory: true }),
-})
+function commonFields({
+  history,
+}: Pick<UnitView, 'history'>): Pick<UnitState, 'restarts' | 'backoff' | 'outOfMemory'> {
+  if (history === undefined) return { restarts: 0 }
+  const { restarts, shortRuns, failures, unhealthyRuns, isOutOfMemory } = history
+  const hasTriedAgain = restarts > 0 || shortRuns > 1
+  return {
+    restarts,
+    ...(hasTriedAgain && { backoff: { shortRuns, failures, unhealthyRuns } }),
+    ...(isOutOfMemory && { outOfMemory: true }),
+  }
+}
 
 /** The state of a unit that was running when the container engine last responded. */
 export const unknown = (history: UnitHistory): UnitState => ({
   run: { state: 'unknown', silent: 'engine' },
   ...noContainer,
   containerId: history.running?.containerId ?? '',
-  restarts: history.restarts,
+  ...commonFields({ history }),
   message: 'the container engine does not answer',
 })
 

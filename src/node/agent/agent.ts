@@ -855,8 +855,9 @@ export class Agent {
       isJobInstance || placed?.ended !== undefined
         ? unitState.message
         : this.#lastOutputLines.explain(unit, history, unitState)
-    // A run outlasts its agent only if it has a container.
-    const adopted = unitState.containerId === '' ? undefined : this.#previousStates?.get(unit)
+    // A run outlasts its agent only if it has a container, or follows a restart, whose time must stay.
+    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0
+    const adopted = isAdopted ? this.#previousStates?.get(unit) : undefined
     return stateOf(
       unit,
       { ...unitState, message },

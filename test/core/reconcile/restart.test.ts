@@ -188,6 +188,26 @@ t.test('a crash loop is reported; a long run or a clean exit resets the count', 
   t.equal(crashLoop(), 'run')
 })
 
+t.test('restarts of the agent neither forget a failure nor count it twice', async (t) => {
+  const machine = new TestMachine()
+  machine.place('web.service', { rules: { restart: 'always' } })
+  const states = []
+  for (let at = 0; at < 5; at += 1) {
+    machine.nowMs = Math.max(machine.nowMs, machine.lastResult?.nextReconcileMs ?? 0)
+    machine.settle()
+    machine.restartAgent()
+    machine.exit(machine.idOf('web.service'), 1)
+    machine.reconcile()
+    machine.restartAgent()
+    machine.reconcile()
+    states.push(machine.lastResult?.unitStates.get('web.service' as UnitName))
+  }
+  t.same(
+    states.map((each) => each?.crashLoop ?? each?.restarts),
+    [0, 1, 2, 3, 'run'],
+  )
+})
+
 t.test('an ended unit stays ended after an agent restart', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service')

@@ -276,6 +276,8 @@ export const unitStateSchema = Type.Object({
   restarts: count,
   /** When the last of these restarts began. */
   restartedMs: Type.Optional(timeMs),
+  /** For the node's next process; see `UnitHistory`. Absent before the second attempt to run. */
+  backoff: Type.Optional(Type.Object({ shortRuns: count, failures: count, unhealthyRuns: count })),
   /** Only for display: why the unit is not running or not healthy. May be empty. */
   message: text,
   /** The running container has a volume. The unit's file does not show a volume that the image declares. */
@@ -301,7 +303,7 @@ export const unitStateSchema = Type.Object({
   updateFault: Type.Optional(Type.Enum(startFaults)),
   /** Absent unless a container of the unit runs in the overlay. */
   addresses: Type.Optional(containerAddressesSchema),
-  /** The id of the boot during which the unit got its `addresses`, or became `active (exited)`. */
+  /** The id of the boot during which the unit got its `addresses` or its `backoff`, or became `active (exited)`. */
   bootId: Type.Optional(text),
   /** The container has ended, and `Restart=` does not start it again. The leader must record that. */
   final: Type.Optional(Type.Literal(true)),

@@ -62,6 +62,7 @@ export function stateOf(
     ...followRun(lastReported, { ...rest, run, hash }, { wallMs, startedMs }),
     ...(anonymousVolumePaths.length > 0 && { anonymousVolumePaths }),
     ...(launchRevision !== undefined && { launchRevision }),
+    ...(rest.backoff && { bootId }),
     ...(startFaultOf(rest) !== undefined && { retries: placed?.retries ?? 0 }),
     image: unitState.image.slice(0, textMax),
     message: [unitState.message, outlook].filter(Boolean).join('; ').slice(0, textMax),
