@@ -34,6 +34,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
 import type { Log } from '../../ports/log.ts'
 import type { ResultDirectories } from '../../ports/files/result-directories.ts'
+import { StartNotAllowed } from './fence.ts'
 
 /** How often the agent checks the size of a running instance's results. */
 const checkEveryMs = 2000
@@ -64,11 +65,13 @@ export function stateHoldMs(spec: ContainerUnitSpec | undefined, state: UnitStat
   return hasEnded ? instanceStateDelayMs : 2000
 }
 
-/** The agent's calls to the leader. Both reject while there is no leader. */
+/** The agent's calls to the leader. They reject while there is no leader. */
 export interface JobReports {
   send(report: InstanceReport): Promise<void>
   /** False if the leader has the report already, or no longer has the instance. */
   isNeeded(instance: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean>
+  /** False if the leader has the instance's result, or has given its slot to another row. */
+  mayStart(instance: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean>
 }
 
 export interface JobInstancesOptions {
@@ -112,6 +115,8 @@ export class JobInstances {
   readonly #directories = new Set<string>()
   /** The instances that have lost a container (see `hasLostContainer`), each with the hash of its unit file. */
   readonly #restarted = new Map<UnitName, string>()
+  /** The hashes of the units that were placed here before this process began. Undefined before the first `update`. */
+  #inherited: Set<string> | undefined
   #hasListedDirectories = false
 
   constructor(options: JobInstancesOptions) {
@@ -121,14 +126,15 @@ export class JobInstances {
 
   /**
    * Gives the container of an instance its variables and an empty results directory. The containers of other units are
-   * returned unchanged.
+   * returned unchanged. Rejects with `StartNotAllowed`.
    */
   async addToContainer(
     container: ContainerSpec,
-    { job }: ContainerUnitSpec,
+    { name, job }: ContainerUnitSpec,
     hash: string,
   ): Promise<ContainerSpec> {
     if (job === undefined) return container
+    if (this.#inherited?.has(hash) !== false) await this.#requireSlot(name, hash)
     const Source = await this.#options.resultDirectories.create(hash)
     this.#directories.add(hash)
     const variables = instanceVariables(job)
@@ -146,6 +152,13 @@ export class JobInstances {
     }
   }
 
+  /** An inherited instance may have ended before a reboot, which leaves no trace on this machine. */
+  async #requireSlot(unit: UnitName, hash: string): Promise<void> {
+    const mayStart = await this.#options.jobReports.mayStart({ unit, hash }).catch(() => false)
+    if (!mayStart) throw new StartNotAllowed('it may have run already, and waits for the leader')
+    this.#inherited?.delete(hash)
+  }
+
   /**
    * Call this after each reconciliation for which the engine has answered. `reported` contains the last reports of the
    * previous agent process (`ReconcileInput.reported`).
@@ -156,6 +169,7 @@ export class JobInstances {
     histories: ReadonlyMap<UnitName, UnitHistory>,
     reported: ReadonlyMap<UnitName, ReportedState>,
   ): void {
+    this.#inherited ??= new Set(desired.map(({ hash }) => hash))
     const active = new Set<string>()
     for (const { name: unit, hash } of desired) {
       const spec = this.#options.specOf(unit, hash)

@@ -164,7 +164,11 @@ export class AgentFixture {
       fetchCertificate: () => Promise.reject(new Error('no voter')),
       plainPort: 7380,
       resultDirectories: this.engine.resultDirectories,
-      jobReports: { send: async () => undefined, isNeeded: async () => false },
+      jobReports: {
+        send: async () => undefined,
+        isNeeded: async () => false,
+        mayStart: async () => true,
+      },
       memberId: () => 1,
       machines: new KnownMachines(),
     })

@@ -71,7 +71,11 @@ export const realAgent = (
     onDuplicateIdentity: () => undefined,
     fetchSecret: ({ name }) => Promise.reject(unknownSecretError(name)),
     resultDirectories: resultDirectories('/run/jangada/results', `/proc/${initPid}/root`),
-    jobReports: { send: async () => undefined, isNeeded: async () => false },
+    jobReports: {
+      send: async () => undefined,
+      isNeeded: async () => false,
+      mayStart: async () => true,
+    },
     proxyFiles: directorySecretFiles('/run/jangada/proxy-routes', `/proc/${initPid}/root`),
     fetchCertificate: () => Promise.reject(new Error('no voter')),
     plainPort: 7380,

@@ -257,6 +257,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'identity.ask',
     'image.locate',
     'image.read',
+    'job.mayStart',
     'job.needsReport',
     'job.report',
     'logs.keep',

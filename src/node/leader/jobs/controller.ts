@@ -94,6 +94,12 @@ export class JobController {
     return this.#roundOf(unit)?.mayMove(unit, readyMachines, answersSinceMs) ?? true
   }
 
+  /** See `JobRound.mayStart`. */
+  mayStart(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
+    if (this.#isLoading(key.unit)) return false
+    return this.#roundOf(key.unit)?.mayStart(machine, key) ?? true
+  }
+
   /** Whether the unit may belong to a running job whose round is not loaded yet. */
   #isLoading(unit: string): boolean {
     const runner = this.#runners.get(jobNameOf(unit) ?? '')

@@ -40,6 +40,14 @@ const needsReportCall = defineCall({
   timeoutMs: 2000,
 })
 
+const mayStartCall = defineCall({
+  name: 'job.mayStart',
+  callers: 'all',
+  request: Type.Pick(instanceReportSchema, ['unit', 'hash']),
+  response: Type.Boolean(),
+  timeoutMs: 2000,
+})
+
 const listEndedCall = defineCall({
   name: 'job.listEnded',
   callers: 'trusted',
@@ -143,6 +151,14 @@ export class Jobs implements JobReports {
     return calls.call(needsReportCall, key)
   }
 
+  async mayStart(key: Pick<InstanceReport, 'unit' | 'hash'>): Promise<boolean> {
+    const { machineId, leaderMachine, connections } = this.#options
+    const leader = await leaderMachine()
+    if (leader === machineId) return this.#requireController().mayStart(machineId, key)
+    const calls = await connections.callStreamTo(leader)
+    return calls.call(mayStartCall, key)
+  }
+
   /** If this opens a connection, it also closes it, because the leader cannot stay connected to every machine. */
   async #askAgent(machine: string): Promise<EndedInstances> {
     const { machineId, connections } = this.#options
@@ -172,6 +188,9 @@ export class Jobs implements JobReports {
       ),
       handle(needsReportCall, (key, { peer }) =>
         this.#requireController().needsReport(peer.machineId, key),
+      ),
+      handle(mayStartCall, (key, { peer }) =>
+        this.#requireController().mayStart(peer.machineId, key),
       ),
       handle(listEndedCall, () => this.#listEnded()),
     ]

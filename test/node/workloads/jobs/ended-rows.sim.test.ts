@@ -257,6 +257,25 @@ for (const [when, isBlocked] of [
   })
 }
 
+t.test(
+  'a rerun respects --parallel if the machine reboots too fast to count as lost',
+  async (t) => {
+    const cluster = await startCluster(4)
+    const machine = cluster.machines[3]!
+    await setMetadata(cluster, machine, { pool: 'a' })
+    const file = jobFile('sleep ${S}', '', 'MachineMetadata=pool=a')
+    const table = await uploadTable(cluster, [['S'], ['1'], ['3']])
+    await startJob(cluster, 'load', { file, table, parallel: 1 })
+    await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs)
+    cluster.leader!.machine.crash()
+    machine.losePower()
+    machine.restorePower()
+    t.notOk(await cluster.runUntil(() => unitsOn(machine).length > 1, 8000))
+    t.has(await waitForJob(cluster, 'load'), { state: 'succeeded', retries: 0 })
+    t.equal(startCount(cluster), 4)
+  },
+)
+
 t.test('a row that has ended under the previous leader holds no slot', async (t) => {
   const cluster = await startCluster(4)
   await setMetadata(cluster, cluster.machines[3]!, { pool: 'a' })

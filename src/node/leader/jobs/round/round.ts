@@ -237,6 +237,21 @@ export class JobRound {
     return isKnown && !this.#markEndedSoon(instance) && listsExclusions
   }
 
+  /** Answers an agent that has found the instance without a run when it started, as after a reboot. */
+  mayStart(machine: string, { unit, hash }: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
+    const instance = this.#instances.get(unit)
+    if (instance?.hash !== hash || instance.phase !== 'placed') return false
+    if (!this.#awaited.isPlacedOn(instance, machine)) return false
+    if (this.#ends.machineOf(instance) !== undefined) {
+      this.#markEndedSoon(instance)
+      return false
+    }
+    if (!this.#lacksSlot(instance)) return true
+    this.#withoutSlot.add(instance)
+    this.#options.onChange()
+    return false
+  }
+
   /**
    * Requests a step that sets `ended` on the instance's unit record. Returns false if a transaction has set it already.
    */
