@@ -474,6 +474,7 @@ export class Agent {
       // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
       // be near.
       onRegistered: () => this.#heartbeatLoop.sendSoon(),
+      onBootRecorded: () => this.#resources.addresses.machineOverlay.onBootRecorded(),
     })
   }
 

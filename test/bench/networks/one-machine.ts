@@ -255,7 +255,7 @@ function start(): MachineOverlay {
         releasedMs: undefined,
       })),
   )
-  return new MachineOverlay({
+  const machineOverlay = new MachineOverlay({
     ...shared,
     names,
     machines: followMachines(shared),
@@ -263,6 +263,8 @@ function start(): MachineOverlay {
     usedMachines: () => new Set<string>(),
     avoid: ignore,
   })
+  machineOverlay.onBootRecorded()
+  return machineOverlay
 }
 
 function ownMs(): number {

@@ -103,6 +103,11 @@ export class MachineOverlay {
   /** The last check for local listeners: the service ports that it checked, and those that were in use. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
   #isCheckDue = false
+  /**
+   * Until the machine has registered after a boot, the cluster's records have its earlier containers. The other machines
+   * skip those only while this one answers no probes, and so it stays out of the overlay.
+   */
+  #isBootRecorded = false
   #encryption: EncryptionRecord | undefined
   /** When the WireGuard device must be set up again, on the monotonic clock. */
   #encryptionDueMs = -Infinity
@@ -146,6 +151,12 @@ export class MachineOverlay {
   /** Whether the cluster's records have a backend with this address. */
   hasBackendAt(address: string): boolean {
     return this.#backends.values.some((each) => each.address === address)
+  }
+
+  onBootRecorded(): void {
+    if (this.#isBootRecorded) return
+    this.#isBootRecorded = true
+    this.#task.request()
   }
 
   /** Call this when the `LocalView` has changed. */
@@ -220,6 +231,9 @@ export class MachineOverlay {
 
   async #apply(): Promise<void> {
     const { machineId, overlay, log, prepareBridges, view } = this.#options
+    // Routes show that an earlier process has registered this boot.
+    if (!this.#isBootRecorded && (await overlay.routedAddresses()).size === 0) return
+    this.#isBootRecorded = true
     const isPeriodicCheck = this.#isCheckDue
     this.#isCheckDue = false
     if (isPeriodicCheck && !(await overlay.isIntact())) {

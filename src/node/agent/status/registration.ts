@@ -21,6 +21,8 @@ type RegistrationOptions = AgentOptions &
     readonly encryption: () => MachineFacts['encryption']
     readonly floatingSubnets: () => readonly string[]
     readonly onRegistered: () => void
+    /** The record has the id of this boot, whether it had to be written or not. */
+    readonly onBootRecorded: () => void
   }
 
 export class Registration {
@@ -52,6 +54,7 @@ export class Registration {
         log.info('this machine is registered as ready', { machineId, machineStatus: 'ready' })
         this.#options.onRegistered()
       }
+      if (outcome === 'written' || outcome === 'unchanged') this.#options.onBootRecorded()
       if (outcome === 'left') await this.#pauseAfterLeaving()
       return outcome !== 'conflict'
     })

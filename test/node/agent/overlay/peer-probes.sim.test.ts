@@ -3,7 +3,7 @@ import t from 'tap'
 import { parseSubnet } from '../../../../src/base/network/ipv4.ts'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
-import { eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
+import { eventMessages, startCluster } from '../../../sim/helpers/cluster-helpers.ts'
 import { Stack } from '../../../sim/helpers/stack-story.ts'
 import { request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../../sim/invariants/all.ts'
@@ -50,6 +50,35 @@ t.test('without a quorum, a machine skips a dead peer, but not a stopped node', 
   await cluster.runFor(30_000)
   t.same(await eventMessages(cluster, 'machine.condition'), [], 'no firewall is blamed')
 })
+
+t.test(
+  'a peer that has rebooted without a quorum is skipped until it has registered',
+  async (t) => {
+    const cluster = await startCluster(5, 5)
+    const [client, peer, ...others] = cluster.machines as [
+      SimulatedMachine,
+      SimulatedMachine,
+      ...SimulatedMachine[],
+    ]
+    for (const { id, name } of [client, peer]) {
+      const file = unitFile(`MachineID=${id}\nOverlayNetwork=shop:web\nServicePort=80:80`)
+      await startUnit(cluster, `web@${name}.service`, file)
+    }
+    const uses = (count: number) => cluster.runUntil(() => portBackends(client) === count, 15_000)
+    t.ok(await uses(2))
+    await startUnit(cluster, 'later.service', unitFile(''))
+    await cluster.runFor(2000)
+    for (const each of [client, ...others]) each.crash()
+    peer.losePower()
+    client.start()
+    t.ok(await uses(1), 'a node that has only restarted keeps its tables up to date')
+    peer.restorePower()
+    t.notOk(await uses(2))
+    for (const each of others) each.start()
+    t.ok(await uses(2))
+    t.match(peer.engine.running.map(({ name }) => name).join(), 'web')
+  },
+)
 
 t.test('a restarted node skips a silent peer until it answers', async (t) => {
   const { cluster, voter, worker, uses } = await startPair()
