@@ -92,7 +92,7 @@ export function chooseAddress(
 
 /**
  * Puts all addresses of a bridge in quarantine. A restarted node does this with the bridges that it finds, because it
- * does not know which containers had them.
+ * may not know which containers had them.
  */
 export const unknownUsesOf = (bridge: string, releasedMs: number): readonly AddressUse[] =>
   containerOffsets.map((offset) => ({

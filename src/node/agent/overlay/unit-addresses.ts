@@ -16,7 +16,6 @@ import {
   chooseAddress,
   engineNetworkOf,
   isHeld,
-  quarantineMs,
   unknownUsesOf,
 } from '../../../core/network/bridges.ts'
 import { emptyView, type LocalView } from '../../../core/network/local-view.ts'
@@ -27,10 +26,12 @@ import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { pollUntil, sleep } from '../../../ports/clock.ts'
 import type { EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
+import type { Disk } from '../../../ports/files/disk.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { Networks } from '../../../ports/engine/networks.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { readNameServers } from '../name-servers.ts'
+import { AddressFile } from './address-file.ts'
 import { LocalNetworks } from './local-networks.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
@@ -51,6 +52,7 @@ export interface UnitAddressesOptions
   extends
     Omit<MachineOverlayOptions, 'view' | 'avoid' | 'usedMachines' | 'prepareBridges'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
+  readonly disk: Disk
   readonly entropy: Entropy
   readonly networks: Networks
   readonly host: Pick<Host, 'readTextFile'>
@@ -61,6 +63,7 @@ export class UnitAddresses {
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
   readonly #options: UnitAddressesOptions
+  readonly #file: AddressFile
   /** By address. Invariant: the keys are addresses of this machine's present or earlier subnets. */
   readonly #uses = new Map<string, AddressUse>()
   /**
@@ -86,6 +89,7 @@ export class UnitAddresses {
 
   constructor(options: UnitAddressesOptions) {
     this.#options = options
+    this.#file = new AddressFile(options.disk, options.log)
     this.#startedMs = options.clock.monotonicMs()
     this.#view = {
       ...emptyView(options.machineId),
@@ -131,25 +135,11 @@ export class UnitAddresses {
     if (hasNew) this.#prepareTask.request()
     const listed = running.flatMap(addressUseOf)
     const isFirst = this.#listed === undefined
-    if (isFirst) this.#recallEnded(containers)
     this.#listed = new Set(listed.map(({ address }) => address))
     for (const use of listed) this.#uses.set(use.address, use)
     for (const unit of this.#reserved.keys()) if (!isStarting(unit)) this.#reserved.delete(unit)
     this.#updateContainers()
     if (isFirst) this.#updateNames()
-  }
-
-  /**
-   * Lets units have their addresses again after a crash of the machine. Only containers that ended within the quarantine
-   * count, because no other service can have had their addresses since.
-   */
-  #recallEnded(containers: readonly ContainerFacts[]): void {
-    const { clock } = this.#options
-    const recent = containers.filter(
-      ({ finishedAtMs = -Infinity }) => Math.abs(clock.wallMs() - finishedAtMs) < quarantineMs,
-    )
-    for (const use of recent.flatMap(addressUseOf))
-      this.#uses.set(use.address, { ...use, releasedMs: clock.monotonicMs() })
   }
 
   /** Call this with all unit states that the agent reports, after each change. */
@@ -189,14 +179,15 @@ export class UnitAddresses {
       isInternal,
       setsHostname,
     }
-    if (this.#startedMs !== undefined) await this.#quarantineUnknownAddresses(this.#startedMs)
+    if (this.#startedMs !== undefined) await this.#quarantineEarlierAddresses(this.#startedMs)
     const address = this.#reserve(status.subnet, request, container.Labels?.[projectLabel])
     const network = engineNetworkOf(address)
     const created = this.#networkChanges.run(() => this.#createNetwork(network))
     const applied = this.localNetworks.untilApplied(request.networks).catch((error: unknown) => {
       throw new StartNotAllowed(`it waits for the overlay network: ${describeError(error)}`)
     })
-    await Promise.all([created, applied])
+    const saved = this.#file.write(() => this.#heldUses().filter((use) => use.unit !== ''))
+    await Promise.all([created, applied, saved])
     // The name server of the overlay gives an internal container a final answer for every name.
     const others = isInternal
       ? []
@@ -270,12 +261,18 @@ export class UnitAddresses {
     this.localNetworks.setContainers(containers)
   }
 
-  async #quarantineUnknownAddresses(releasedMs: number): Promise<void> {
-    const all = await this.#options.networks.list()
+  /** Only the service that had an address last can have it again at once. */
+  async #quarantineEarlierAddresses(releasedMs: number): Promise<void> {
+    const [all, owners] = await Promise.all([this.#options.networks.list(), this.#file.read()])
     if (this.#startedMs === undefined) return
     this.#startedMs = undefined
     const bridges = all.flatMap(({ name }) => bridgeOfNetwork(name) ?? [])
-    for (const use of bridges.flatMap(({ address }) => unknownUsesOf(address, releasedMs)))
+    const existing = new Set(bridges.map(({ address }) => address))
+    const known = owners
+      .filter(({ address }) => existing.has(bridgeAddressOf(address)))
+      .map((each) => ({ ...each, project: undefined, hasRun: true, releasedMs }))
+    const unknown = bridges.flatMap(({ address }) => unknownUsesOf(address, releasedMs))
+    for (const use of [...known, ...unknown])
       if (!this.#uses.has(use.address)) this.#uses.set(use.address, use)
   }
 
@@ -312,11 +309,14 @@ export class UnitAddresses {
     await overlay.prepareBridge(bridgeOfNetwork(network.Name)?.device ?? '').catch(() => undefined)
   }
 
+  #heldUses(): readonly AddressUse[] {
+    const nowMs = this.#options.clock.monotonicMs()
+    return [...this.#uses.values()].filter((use) => isHeld(use, nowMs))
+  }
+
   /** The bridges with an address that is in use, or in quarantine. */
   #neededBridges(): ReadonlySet<string> {
-    const nowMs = this.#options.clock.monotonicMs()
-    const held = this.#uses.values().filter((use) => isHeld(use, nowMs))
-    return new Set(held.map(({ address }) => bridgeAddressOf(address)))
+    return new Set(this.#heldUses().map(({ address }) => bridgeAddressOf(address)))
   }
 
   /** Configures the overlay's bridges, which the engine recreates at a restart. Removes unused ones. Never rejects. */
@@ -324,7 +324,7 @@ export class UnitAddresses {
     const { networks, overlay, log } = this.#options
     try {
       await overlay.restoreExemptions()
-      if (this.#startedMs !== undefined) await this.#quarantineUnknownAddresses(this.#startedMs)
+      if (this.#startedMs !== undefined) await this.#quarantineEarlierAddresses(this.#startedMs)
       const needed = this.#neededBridges()
       for (const { id, name } of await networks.list()) {
         const bridge = bridgeOfNetwork(name)

@@ -1,6 +1,8 @@
 /** Boundaries, virtual addresses and names in a whole cluster, and what is left of them without a quorum. */
 import t from 'tap'
+import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
+import { replaceFile } from '../../../../src/ports/files/disk.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import { request, setDesiredState, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
@@ -160,25 +162,34 @@ t.test('units get their addresses back after a reboot, and so need no new bridge
   const addresses = () => ['app', 'db@1'].map((unit) => addressOf(worker, unit))
   const before = addresses()
   worker.losePower()
+  // An orderly shutdown removes the containers.
+  for (const { id } of worker.engine.all) worker.engine.removeContainer(id)
   worker.restorePower()
   t.ok(await runUntil(() => !addresses().includes('none')))
   t.same(addresses(), before)
 })
 
-t.test('the bridges from before a reboot are removed after their quarantine', async (t) => {
-  const { cluster, worker, backends, runUntil } = await startShop()
-  const count = async () =>
-    (await cluster.time.runUntilSettled(worker.networks.list(), timeoutMs)).length
-  const before = await count()
-  worker.losePower()
-  // A container that ended long ago may not be the last one that had its address.
-  await cluster.runFor(130_000)
-  worker.restorePower()
-  await runUntil(() => containerOf(worker, 'app') !== undefined && backends().length === 2)
-  t.ok((await count()) > before)
-  await cluster.runFor(130_000)
-  t.equal(await count(), before)
-})
+t.test(
+  'bridges whose owners are unknown after a reboot are removed after their quarantine',
+  async (t) => {
+    const { cluster, worker, backends, runUntil } = await startShop()
+    const count = async () =>
+      (await cluster.time.runUntilSettled(worker.networks.list(), timeoutMs)).length
+    const before = await count()
+    worker.crash()
+    const disk = worker.disk.mount()
+    await cluster.time.runUntilSettled(
+      replaceFile(disk, 'overlay-addresses.json', utf8('damaged')),
+      timeoutMs,
+    )
+    worker.losePower()
+    worker.restorePower()
+    await runUntil(() => containerOf(worker, 'app') !== undefined && backends().length === 2)
+    t.ok((await count()) > before)
+    await cluster.runFor(130_000)
+    t.equal(await count(), before)
+  },
+)
 
 t.test('a container that restarts after a change of the range stays reachable', async (t) => {
   const { cluster, voter, worker, backends, runUntil } = await startShop()
