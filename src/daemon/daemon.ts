@@ -14,6 +14,7 @@ import { openLog } from '../platform/log.ts'
 import { version } from '../platform/version.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Log } from '../ports/log.ts'
+import { rebootIfNonceIsRefused } from './boot/nonce.ts'
 import { applyCloudConfig } from './machine/cloud-config.ts'
 import type { UpConfig } from './config.ts'
 import { readDiskReport } from './machine/disk-report.ts'
@@ -24,6 +25,7 @@ import {
   kernelArgument,
   machineFacts,
   rebootMachine,
+  runsSystemImage,
 } from './machine/machine.ts'
 import {
   joinWithBootArguments,
@@ -161,7 +163,10 @@ async function waitForIdentity(
   }
   if ((await bootArguments()) !== undefined) {
     await waitForAddress(config, clock, log, signal)
-    return joinWithBootArguments(config, log, signal)
+    const join = () => joinWithBootArguments(config, log, signal)
+    // Another system with these kernel arguments may have work of its own.
+    if (!(await runsSystemImage())) return join()
+    return rebootIfNonceIsRefused(join, { clock, log, signal, reboot: rebootMachine })
   }
   const read = (): Promise<IdentityFiles | undefined> => storedIdentity(config)
   if ((await kernelArgument('slot')) !== undefined) {

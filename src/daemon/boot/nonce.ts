@@ -2,15 +2,53 @@
  * Gets another boot nonce for this machine when the cluster refuses the one on the kernel command line. The
  * nonce proves that this machine booted from a boot node.
  */
-import { describeError } from '../../base/errors.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { nonceInScript, nonceLifetimeSeconds, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
 import { ownArchitecture } from '../../platform/version.ts'
 import type { BootProof } from '../../node/enrol/join.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { type BootArguments, macAt } from '../machine/machine.ts'
+
+/** A boot node may be unable to issue a nonce for a while. The pauses also let an operator read the log. */
+const refusalsUntilReboot = 7
+const refusalPauseMs = 10_000
+
+interface RebootOptions {
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+  readonly reboot: () => Promise<void>
+}
+
+/**
+ * For a machine without an identity, which runs no units. A boot node gives a nonce only to a machine that it has seen
+ * begin to boot, so only another boot helps if that node has restarted. Undefined after the request for the reboot, and
+ * if `signal` aborts in a pause. Rejects with the other errors of `join`.
+ */
+export async function rebootIfNonceIsRefused<T>(
+  join: () => Promise<T>,
+  { clock, log, signal, reboot }: RebootOptions,
+): Promise<T | undefined> {
+  for (let refusals = 0; refusals < refusalsUntilReboot; refusals += 1) {
+    if (refusals > 0) await sleep(clock, refusalPauseMs, signal)
+    if (signal.aborted) return undefined
+    try {
+      return await join()
+    } catch (error) {
+      if (!isJangadaError(error, 'JGD_NONCE_INVALID')) throw error
+      log.error('cannot join the cluster', {
+        cause: describeError(error),
+        next: 'the machine restarts within a minute, unless it gets another boot nonce',
+      })
+    }
+  }
+  await reboot()
+  return undefined
+}
 
 /**
  * The proof with which this machine asks to join. A nonce is valid only for the card and the address that the boot node

@@ -146,3 +146,7 @@ export function parseHostPort(text: string, defaultPort: number): { host: string
   }
   return { host, port: number }
 }
+
+/** Only the system image has this unit. */
+export const runsSystemImage = async (): Promise<boolean> =>
+  (await readTextIfExists('/etc/systemd/system/jangada-disk.service')) !== undefined

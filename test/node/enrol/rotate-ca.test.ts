@@ -2,6 +2,7 @@
 import t, { type Test } from 'tap'
 import { fromBase64, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
+import { rebootIfNonceIsRefused } from '../../../src/daemon/boot/nonce.ts'
 import { decideAndCommit, readRecord } from '../../../src/node/cluster-state/record-access.ts'
 import { readCa } from '../../../src/node/enrol/ca.ts'
 import { joinWithNonce, joinWithToken, type JoinOutcome } from '../../../src/node/enrol/join.ts'
@@ -11,6 +12,7 @@ import { encryptSecretsAgain, rotateCa } from '../../../src/node/enrol/rotate-ca
 import { ClusterKeys, sealKeysForNewVoter } from '../../../src/node/enrol/cluster-keys.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
+import type { Clock } from '../../../src/ports/clock.ts'
 import type { KeyPair } from '../../../src/ports/crypto.ts'
 import {
   type Cluster,
@@ -21,6 +23,7 @@ import {
   makeCluster,
   nonceFor,
   revoke,
+  silent,
 } from './fixture.ts'
 
 const registry = 'registry.example.com'
@@ -200,6 +203,28 @@ t.test('a blank machine that boots during a rotation joins with a new nonce', as
   const boot = { nonce, pin, newNonce: () => nonceFor(cluster, facts) }
   const { files } = await joinWithNonce(joinDeps, boot, input)
   t.equal(files.machineId, idOf(facts))
+})
+
+t.test('a blank machine reboots if its boot node has also forgotten its boot', async (t) => {
+  const cluster = await startCluster(t, 'auto')
+  const pin = crypto.keyHashOf(cluster.init.files.caCertificatePem)
+  const facts = factsOf(1)
+  let nonce = await nonceFor(cluster, facts)
+  await rotate(cluster)
+  const input = inputOf(cluster, facts, await crypto.generateKey())
+  const join = () => joinWithNonce(joinDeps, { nonce, pin, newNonce: async () => undefined }, input)
+  const reboot = async () => {
+    nonce = await nonceFor(cluster, facts)
+  }
+  const clock: Clock = { ...joinDeps.clock, after: (_, fire) => joinDeps.clock.after(0, fire) }
+  const options = { clock, log: silent, signal: new AbortController().signal, reboot }
+  t.equal(await rebootIfNonceIsRefused(join, options), undefined)
+  t.equal((await rebootIfNonceIsRefused(join, options))?.files.machineId, idOf(facts))
+  const failure = new Error('no reboot helps')
+  await t.rejects(
+    rebootIfNonceIsRefused(() => Promise.reject(failure), options),
+    failure,
+  )
 })
 
 t.test(

@@ -220,8 +220,9 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'may not join: `JGD_NONCE_INVALID`',
-    cause: 'the boot took more than ten minutes, or the machine now uses another address',
-    remedy: 'restart the machine',
+    cause:
+      'the boot took more than ten minutes, the CA was rotated, or the machine now uses another address',
+    remedy: 'wait: a new machine restarts by itself after a minute',
     matches: (stage) => hasFailed(stage, 'admission', 'JGD_NONCE_INVALID'),
     afterSeconds: 0,
   },
