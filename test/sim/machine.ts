@@ -150,6 +150,7 @@ export class SimulatedMachine {
   architecture: Architecture = 'amd64'
   /** The `jangada` binary to serve after the next start, if the machine is a boot node. */
   bootBinary: Uint8Array | undefined
+  isBootLinkUp = true
   /** Set on a blank machine, which has no join token. */
   networkJoin: NetworkJoin | undefined
   /** The installed binary. Set only in upgrade tests. */
@@ -305,7 +306,9 @@ export class SimulatedMachine {
       configuredAddress: () => this.configuredAddress,
       architecture: this.architecture,
       featureLevel: this.featureLevel,
-      boot: this.bootBinary && simulatedBootPorts(this.#card(clock), this.bootBinary),
+      boot:
+        this.bootBinary &&
+        simulatedBootPorts(this.#card(clock), this.bootBinary, () => this.isBootLinkUp),
       program: this.program,
       recordsMetrics: this.recordsMetrics,
       system: this.system,

@@ -42,7 +42,7 @@ export interface EngineProbe {
 
 export interface EngineState {
   readonly isReady: boolean
-  /** False until the engine's first answer to this node. */
+  /** False until the engine's first answer to this node, unless it has failed under an earlier one. */
   readonly hasStarted: boolean
   /** When the probes began to disagree with `isReady`; undefined if the last probe agreed with it. */
   readonly changingSinceMs: number | undefined

@@ -43,6 +43,7 @@ import { resolveContainer } from './unit-container.ts'
 import { earlierFileError, ExecSessions } from './exec/exec.ts'
 import { Fence, fencedEvent } from './fence.ts'
 import { FloatingAddresses } from './floating-addresses.ts'
+import { EngineFailuresFile } from './engine/failures-file.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './images/gc.ts'
@@ -538,6 +539,10 @@ export class Agent {
       ...this.#options,
       name: this.#options.facts.name,
       enginePath: this.#enginePath,
+      engineFailures: new EngineFailuresFile({
+        ...this.#options,
+        bootId: async () => (await this.#hostFacts).bootId,
+      }),
       unsupportedEngine: () => this.#engineInfo?.unsupported,
       missingMounts: async () => {
         const areUnitsKnown = this.knowsItsUnits

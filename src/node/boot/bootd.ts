@@ -32,6 +32,7 @@ export interface Bootd {
    * `Datagrams.open`. Once the ports are open, no packet from the network can make bootd fail.
    */
   openLink(link: BootLink): Promise<OpenLink>
+  openLinkCount(): number
   /** A DHCP server that competes with this node on one of the open links. */
   foreignServer(): ForeignServer | undefined
   /** The other DHCP server that probes have found on the open link with this name. */
@@ -54,6 +55,7 @@ export function createBootd(options: BootdOptions): Bootd {
   }
   return {
     routes: bootRoutes({ ...options, loaders, links, downloads }),
+    openLinkCount: () => links.size,
     foreignServer: () =>
       dhcpServers
         .values()

@@ -5,6 +5,7 @@
 import { describeError, type ErrorCode, JangadaError } from '../../base/errors.ts'
 import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/network/ipv4.ts'
 import type { MachineId } from '../../base/ids.ts'
+import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import { parseMac } from '../../core/netboot/hardware.ts'
 import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas/machine.ts'
@@ -22,6 +23,8 @@ import type { BootRoutes } from './http.ts'
 import { bootOthersWhileAllowed } from './own-link.ts'
 
 const roleCheckMs = 1000
+/** A link that is not open this long after the node's start counts as unused. */
+const linksOpenMsMax = 300_000
 /** The first checks of the right to vote may rely on the certificate, which does not show a later admission. */
 const refusalsUntilWarning = 3
 /** The limit of `nameServers` in the machine's record. glibc uses only the first three. */
@@ -52,10 +55,14 @@ export class NetworkBoot {
   /** The links on which this machine serves network boot. */
   #linkNames: readonly string[]
   #bootd: Bootd | undefined
+  /** On the monotonic clock. -Infinity if no link is expected to open. */
+  #linksDueMs: number
 
   constructor(options: NetworkBootOptions) {
     this.#options = options
     this.#linkNames = options.links
+    const mayServe = options.links.length > 0 || options.findOwnLink !== undefined
+    this.#linksDueMs = mayServe ? options.clock.monotonicMs() + linksOpenMsMax : -Infinity
     this.assets = new Assets({ ...options, wallMs: () => options.clock.wallMs() })
     this.images = new ImageCopies({ ...options, assets: this.assets })
   }
@@ -64,7 +71,7 @@ export class NetworkBoot {
   readonly facts = {
     bootAddresses: () => this.#links().map(({ address }) => address),
     dhcpSubnets: () => dhcpSubnetsOf(this.#links(), this.#options.networkOf, this.#bootd),
-    foreignDhcpServer: () => this.#bootd?.foreignServer(),
+    foreignDhcpServer: () => this.#foreignServer(),
   }
 
   /**
@@ -126,6 +133,12 @@ export class NetworkBoot {
     }
   }
 
+  #foreignServer(): ForeignServer | 'unknown' | undefined {
+    const areLinksOpen = this.#bootd?.openLinkCount() === this.#linkNames.length
+    const isStarting = !areLinksOpen && this.#options.clock.monotonicMs() < this.#linksDueMs
+    return this.#bootd?.foreignServer() ?? (isStarting ? 'unknown' : undefined)
+  }
+
   #links(): readonly Link[] {
     return this.#linkNames.flatMap((name) => this.#options.findLink(name) ?? [])
   }
@@ -161,6 +174,7 @@ export class NetworkBoot {
   }
 
   #forgetService(): void {
+    this.#linksDueMs = -Infinity
     this.#linkNames = []
     this.#bootd = undefined
     this.#options.onLinkChange()

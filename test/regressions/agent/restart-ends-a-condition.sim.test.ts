@@ -1,5 +1,6 @@
 /** A restarted node began with a healthy machine, so its conditions ended, and their alerts were resolved. */
 import t from 'tap'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { alerts, serviceStatuses } from '../../../src/core/records/keyspace.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages, startWithOneVoter } from '../../sim/helpers/cluster-helpers.ts'
@@ -95,4 +96,43 @@ t.test('a blocked overlay stays reported until its peers answer', async (t) => {
   t.notMatch((await changesByRestarts(cluster, 10_000)).join(), 'no longer')
   machine.overlay.isPortBlocked = false
   t.ok(await gets(''))
+})
+
+t.test('the wait for an engine that fails again and again grows across restarts', async (t) => {
+  const { cluster, machine, gets } = await startPair()
+  const restart = async () => {
+    await cluster.runFor(1000)
+    machine.crash()
+    machine.start()
+    await cluster.runFor(1000)
+  }
+  machine.engine.hang()
+  t.ok(await gets('EngineReady'))
+  machine.engine.resume()
+  t.ok(await gets(''))
+  await restart()
+  machine.engine.hang()
+  t.ok(await gets('EngineReady'))
+  machine.engine.resume()
+  await restart()
+  const isOnTrial = () =>
+    JSON.stringify(cluster.records.machines.values).includes('has answered for 20 s')
+  t.ok(await cluster.runUntil(isOnTrial, 30_000))
+  t.ok(await gets(''))
+})
+
+t.test('a foreign DHCP server stays reported until the boot link is open', async (t) => {
+  const cluster = await startWithOneVoter(1)
+  const machine = cluster.machines[0]!
+  const isReported = () => cluster.records.machines.values[0]?.conditions?.length === 1
+  machine.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
+  t.ok(await cluster.runUntil(isReported, 30_000))
+  machine.crash()
+  // From now on, the node's own network boot looks for the server, and will find none.
+  machine.bootBinary = utf8('jangada')
+  machine.isBootLinkUp = false
+  machine.start()
+  t.notOk(await cluster.runUntil(() => !isReported(), 30_000))
+  machine.isBootLinkUp = true
+  t.ok(await cluster.runUntil(() => !isReported(), 30_000))
 })

@@ -7,11 +7,15 @@ import type { SimulatedCard } from './network/datagrams.ts'
 export const simulatedLoader = Uint8Array.from({ length: 1300 }, (_, at) => at % 251)
 const network = { router: undefined, nameServers: [] }
 
-export const simulatedBootPorts = (card: SimulatedCard, binary: Uint8Array): BootPorts => ({
+export const simulatedBootPorts = (
+  card: SimulatedCard,
+  binary: Uint8Array,
+  isLinkUp: () => boolean,
+): BootPorts => ({
   links: [card.link.name],
   kernelArguments: [],
   apiPort: 7381,
-  findLink: () => card.link,
+  findLink: () => (isLinkUp() ? card.link : undefined),
   findOwnLink: undefined,
   networkOf: () => network,
   unpack: unpackPlain,

@@ -13,6 +13,7 @@ import {
 } from '../../../core/conditions/disk-pressure.ts'
 import {
   updateEngineState,
+  type EngineProbe,
   engineRetryProbeMs,
   engineProbeEveryMs,
   failedListingsMs,
@@ -57,6 +58,7 @@ import type { DiskSpace } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import { type DeadlockEvent, DeadlockWatch } from '../engine/deadlock.ts'
+import type { EngineFailuresFile } from '../engine/failures-file.ts'
 import { withRemedy } from '../../../base/text/reasons.ts'
 
 export interface MachineConditionsOptions {
@@ -70,6 +72,7 @@ export interface MachineConditionsOptions {
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
+  readonly engineFailures: Pick<EngineFailuresFile, 'read' | 'write'>
   /** Where the engine keeps its data; undefined before it has answered. */
   readonly enginePath: () => string | undefined
   readonly unsupportedEngine?: () => EngineInfo['unsupported']
@@ -79,7 +82,8 @@ export interface MachineConditionsOptions {
   readonly unitsWithOldNameServers: () => Promise<readonly string[] | undefined>
   /** The disk space of the file system that holds the state directory. */
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
-  readonly foreignDhcpServer?: () => ForeignServer | undefined
+  /** `unknown` while network boot starts. */
+  readonly foreignDhcpServer?: () => ForeignServer | 'unknown' | undefined
   /** See `MachineOverlay.conditions`. */
   readonly overlayConditions?: (
     previous: readonly ActiveCondition[],
@@ -145,7 +149,8 @@ export class MachineConditions {
     if (added.length === 0) return
     const known = [...this.#active, ...added]
     this.#active = known
-    if (findCondition(added, 'EngineReady')) this.#engine = initialEngineState(added)
+    if (findCondition(added, 'EngineReady') && this.#engine.failures === 0)
+      this.#engine = initialEngineState(added)
     this.#engineDiskPressure = initialDiskState(known)
     // The record does not say which of the two disks is filling up.
     this.#diskFillingUp.engine = initialFillingState(known)
@@ -165,6 +170,7 @@ export class MachineConditions {
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     this.#sleeper = new Sleeper(this.#options.clock, signal)
+    this.#engine = (await this.#options.engineFailures.read()) ?? this.#engine
     while (!signal.aborted) {
       const isSteady = await this.#check()
       await this.#sleeper.sleep(isSteady ? engineProbeEveryMs : engineRetryProbeMs)
@@ -209,7 +215,7 @@ export class MachineConditions {
    * sooner.
    */
   async #check(): Promise<boolean> {
-    const { containers, clock, name, isListed, unlistedForMs, onEngineUnresponsive } = this.#options
+    const { containers, clock, isListed, unlistedForMs, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const failure = await containers.probeEngine()
     this.#deadlockWatch.update(failure?.looksDeadlocked === true)
@@ -220,14 +226,21 @@ export class MachineConditions {
     const nowMs = clock.monotonicMs()
     // The listings may be what has failed, so a probe alone does not show that the engine has recovered.
     const isConclusive = failedProbe !== undefined || this.#engine.isReady || isListed()
-    if (isConclusive)
-      this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, failedProbe }, name)
+    if (isConclusive) this.#updateEngine({ sentMs, nowMs, failedProbe })
     await this.#checkHost(nowMs)
     // An engine creates its rules while it starts, before it answers.
     if (failure === undefined) await this.#safely(() => this.#checkFirewallRules(nowMs))
     this.#isEngineStateKnown ||= failedProbe === undefined || !this.#engine.isReady
     this.#updateIfKnown()
     return failedProbe === undefined && this.#engine.isReady
+  }
+
+  #updateEngine(probe: EngineProbe): void {
+    const { name, engineFailures } = this.#options
+    const { hasStarted, condition } = this.#engine
+    this.#engine = updateEngineState(this.#engine, probe, name)
+    if (hasStarted && condition?.reason !== this.#engine.condition?.reason)
+      void engineFailures.write(this.#engine)
   }
 
   /** A condition that cannot be measured keeps its previous state. */
@@ -372,7 +385,9 @@ export class MachineConditions {
       unsupported === undefined ? this.#firewallRules.condition : undefined,
       ...(this.#options.overlayConditions?.(this.#active) ?? []),
       this.#nameServersCondition,
-      foreignServer && foreignServerCondition(foreignServer, name),
+      foreignServer === 'unknown'
+        ? findCondition(this.#active, 'ForeignDhcpServer')
+        : foreignServer && foreignServerCondition(foreignServer, name),
     ]
     this.#active = conditions.filter((condition) => condition !== undefined)
     const reported = this.#active.map(toReported)

@@ -42,6 +42,7 @@ async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]>
       kernelResources: async () => [],
       hasEngineFirewallRules: async () => true,
     },
+    engineFailures: { read: async () => undefined, write: async () => undefined },
     enginePath: () => '/var/lib/docker',
     missingMounts: async () => [],
     unitsWithOldNameServers: async () => [],
