@@ -130,11 +130,11 @@ export class JobInstances {
    */
   async addToContainer(
     container: ContainerSpec,
-    { name, job }: ContainerUnitSpec,
+    { name: unit, job }: ContainerUnitSpec,
     hash: string,
   ): Promise<ContainerSpec> {
     if (job === undefined) return container
-    if (this.#inherited?.has(hash) !== false) await this.#requireSlot(name, hash)
+    if (this.#inherited?.has(hash) !== false) await this.#requireSlot(unit, hash)
     const Source = await this.#options.resultDirectories.create(hash)
     this.#directories.add(hash)
     const variables = instanceVariables(job)

@@ -38,6 +38,12 @@ import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
 import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 import { systemdText } from '../../support/unit-state.ts'
 
+const jobReports = {
+  send: async () => undefined,
+  isNeeded: async () => false,
+  mayStart: async () => true,
+}
+
 export const ownId = machineId('1'.repeat(32))
 export const cluster = clusterId('c'.repeat(32))
 
@@ -164,11 +170,7 @@ export class AgentFixture {
       fetchCertificate: () => Promise.reject(new Error('no voter')),
       plainPort: 7380,
       resultDirectories: this.engine.resultDirectories,
-      jobReports: {
-        send: async () => undefined,
-        isNeeded: async () => false,
-        mayStart: async () => true,
-      },
+      jobReports,
       memberId: () => 1,
       machines: new KnownMachines(),
     })
