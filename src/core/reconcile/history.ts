@@ -134,6 +134,8 @@ export function updateHistory(
     const running = withRunningContainer(known, current, view.reported, nowMs)
     return work === undefined ? endIfUnhealthy(running, current, desired, nowMs) : running
   }
+  // Only the file says whether an exit is another failure.
+  if (desired.fileState.kind === 'reading') return known
   // While the agent is working on the unit, an exit may merely mean that the agent is removing the container.
   const isExitRelevant = work === undefined && desired.desiredState === 'launched'
   return isExitRelevant ? withFinishedRun(known, { ...view, desired }, bootId, nowMs) : known

@@ -199,6 +199,9 @@ t.test('restarts of the agent neither forget a failure nor count it twice', asyn
     machine.exit(machine.idOf('web.service'), 1)
     machine.reconcile()
     machine.restartAgent()
+    machine.placeWith('web.service', { kind: 'reading' })
+    machine.reconcile()
+    machine.place('web.service', { rules: { restart: 'always' } })
     machine.reconcile()
     states.push(machine.lastResult?.unitStates.get('web.service' as UnitName))
   }

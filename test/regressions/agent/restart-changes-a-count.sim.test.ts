@@ -1,7 +1,7 @@
 /** A restarted node counted the failures of its units from zero, and also their restarts if they had no container. */
 import t from 'tap'
 import { alerts, alertTimers, states } from '../../../src/core/records/keyspace.ts'
-import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import { startCluster, startWithOneVoter, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { jobFile, startJob, uploadTable, waitForJob } from '../../sim/helpers/job-helpers.ts'
 import { startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { changesBy } from '../../sim/invariants/restart-changes-nothing.ts'
@@ -52,4 +52,18 @@ t.test('no restart or new leader changes a condition, an alert or a count', asyn
   const transfer = () => void cluster.leader!.machine.process!.core!.transferLeadership()
   t.same(await changesBy(cluster, transfer), [])
   t.equal(countOf(alertTimers), 0, 'no alert is about to fire or to end')
+})
+
+t.test('a restart in the pause between two runs keeps the failures', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const machine = cluster.machines[1]!
+  const options = { service: 'Restart=always\nRestartSec=5', command: 'sh -c "exit 1"' }
+  await startUnit(cluster, 'web.service', unitFile(`MachineID=${machine.id}`, options))
+  t.ok(await cluster.runUntil(() => machine.engine.starts === 3, 30_000))
+  await cluster.runFor(2000)
+  const restart = () => {
+    machine.crash()
+    machine.start()
+  }
+  t.same(await changesBy(cluster, restart), [])
 })
