@@ -44,6 +44,7 @@ import { resolveContainer } from './unit-container.ts'
 import { earlierFileError, ExecSessions } from './exec/exec.ts'
 import { Fence, fencedEvent } from './fence.ts'
 import { FloatingAddresses } from './floating-addresses.ts'
+import { EngineFailuresFile } from './engine/failures-file.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './images/gc.ts'
@@ -476,6 +477,7 @@ export class Agent {
       // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
       // be near.
       onRegistered: () => this.#heartbeatLoop.sendSoon(),
+      onBootRecorded: () => this.#resources.addresses.machineOverlay.onBootRecorded(),
     })
   }
 
@@ -539,6 +541,10 @@ export class Agent {
       ...this.#options,
       name: this.#options.facts.name,
       enginePath: this.#enginePath,
+      engineFailures: new EngineFailuresFile({
+        ...this.#options,
+        bootId: async () => (await this.#hostFacts).bootId,
+      }),
       unsupportedEngine: () => this.#engineInfo?.unsupported,
       missingMounts: async () => {
         const areUnitsKnown = this.knowsItsUnits
@@ -869,8 +875,9 @@ export class Agent {
       isJobInstance || placed?.ended !== undefined
         ? unitState.message
         : this.#lastOutputLines.explain(unit, history, unitState)
-    // A run outlasts its agent only if it has a container.
-    const adopted = unitState.containerId === '' ? undefined : this.#previousStates?.get(unit)
+    // A run outlasts its agent only if it has a container, or follows a restart, whose time must stay.
+    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0
+    const adopted = isAdopted ? this.#previousStates?.get(unit) : undefined
     return stateOf(
       unit,
       { ...unitState, message },
