@@ -80,6 +80,8 @@ export interface UpdateRule {
   readonly delayMs: number
   /** The update of an instance has succeeded when its new container has been ready for this long. At most `delayMs`. */
   readonly monitorMs: number
+  /** The file sets neither time, so a health check can replace the delay after the first turns. */
+  readonly hasDefaultTimes?: true
   /** The old container stops only when the new one is available. */
   readonly startsFirst: boolean
   /** The leader restores the earlier file if a new container fails in its turn. */

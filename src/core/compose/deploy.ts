@@ -70,18 +70,10 @@ export function readDeploy(context: ServiceContext): void {
 
 /** The defaults are those of Swarm. */
 function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
-  if (isSpread)
-    plan.update = {
-      parallelism: 1,
-      delayMs: defaultMonitorMs,
-      monitorMs: defaultMonitorMs,
-      rollsBack: false,
-      startsFirst: false,
-    }
+  if (isSpread) plan.update = { parallelism: 1, rollsBack: false, startsFirst: false }
   if (!update.isSet) return
   const parallelism = update.get('parallelism').count() ?? 1
-  const delayMs = durationMs(update.get('delay')) ?? 0
-  const monitorMs = durationMs(update.get('monitor')) ?? defaultMonitorMs
+  const times = readUpdateTimes(update)
   const order = update.get('order')
   const action = update.get('failure_action').nonEmpty
   const rollsBack = action.choice(['pause', 'rollback', 'continue']) === 'rollback'
@@ -93,13 +85,15 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const startsFirst = wantsStartFirst && obstacle === undefined
   update.get('max_failure_ratio').warnIfSet('one failed container fails the update')
   update.rejectOtherKeys()
-  plan.update = {
-    parallelism,
-    delayMs: Math.max(delayMs, monitorMs),
-    monitorMs,
-    rollsBack,
-    startsFirst,
-  }
+  plan.update = { parallelism, rollsBack, startsFirst, ...(times && { times }) }
+}
+
+function readUpdateTimes(update: Field) {
+  const delayMs = durationMs(update.get('delay'))
+  const givenMonitorMs = durationMs(update.get('monitor'))
+  if (delayMs === undefined && givenMonitorMs === undefined) return undefined
+  const monitorMs = givenMonitorMs ?? defaultMonitorMs
+  return { delayMs: Math.max(delayMs ?? 0, monitorMs), monitorMs }
 }
 
 function startFirstObstacle({ flags, ports }: ServicePlan): string | undefined {

@@ -97,10 +97,13 @@ export interface ServicePlan {
   update?: {
     /** 0: all at once. */
     readonly parallelism: number
-    /** The update continues with the next containers after the new ones have run for this long. */
-    readonly delayMs: number
-    /** `up` watches the last new container for this long. */
-    readonly monitorMs: number
+    /** Absent if the file sets neither `delay` nor `monitor`. */
+    readonly times?: {
+      /** The update continues with the next containers after the new ones have run for this long. */
+      readonly delayMs: number
+      /** `up` watches the last new container for this long. */
+      readonly monitorMs: number
+    }
     /** The leader deploys the earlier revision again if the service fails. */
     readonly rollsBack: boolean
     readonly startsFirst: boolean

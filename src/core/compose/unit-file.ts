@@ -213,11 +213,12 @@ function volumePolicyLines(service: ServicePlan): string[] {
 
 function updateLines({ update }: ServicePlan): string[] {
   if (update === undefined) return []
+  const { times } = update
   return [
     `UpdateParallelism=${update.parallelism || allAtOnce}`,
-    `UpdateDelay=${Math.round(update.delayMs)}ms`,
-    ...(update.monitorMs < update.delayMs
-      ? [`UpdateMonitor=${Math.round(update.monitorMs)}ms`]
+    ...(times ? [`UpdateDelay=${Math.round(times.delayMs)}ms`] : []),
+    ...(times && times.monitorMs < times.delayMs
+      ? [`UpdateMonitor=${Math.round(times.monitorMs)}ms`]
       : []),
     ...(update.startsFirst ? ['UpdateOrder=start-first'] : []),
     ...(update.rollsBack ? ['UpdateFailureAction=rollback'] : []),

@@ -30,8 +30,15 @@ function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
   if (turn === undefined || hasFinished(replica)) return false
   // With start-first, the agent has waited for the delay before it reports the new container as ready.
   const hasWaited = change !== undefined || (rules.update?.startsFirst === true && !isDisplaced)
-  return !isReadyFor(replica, hasWaited ? 0 : turn.delayMs, watch)
+  return !isReadyFor(replica, hasWaited || skipsDelay(replica) ? 0 : turn.delayMs, watch)
 }
+
+/** The replica keeps its `turn` for the whole delay anyway, so a failure in that time still fails the update. */
+const skipsDelay = ({ turn, condition, restartedMs }: Replica): boolean =>
+  turn?.skipsDelay === true &&
+  condition.kind === 'ready' &&
+  condition.hasHealthCheck &&
+  restartedMs === undefined
 
 /**
  * The replicas that speak against a revision for which others wait, although no turn of theirs is under way: they have
@@ -96,7 +103,7 @@ function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
   if (rules.update === undefined || (change !== 'file' && turn === undefined))
     return firstTurn(rules)
   if (change !== 'file' && turn !== undefined) {
-    const { mayMove: _mayMove, ...kept } = turn
+    const { mayMove: _mayMove, skipsDelay: _skipsDelay, ...kept } = turn
     return kept
   }
   const { monitorMs } = rules.update
@@ -219,9 +226,9 @@ export function changesNetwork(
 }
 
 function turnOf(
-  { turn, pointer, servesOn, change, rules, mayMove }: Replica,
-  { delayMs, monitorMs }: UpdateRule,
-  { replicas, isAwaited }: TurnInput,
+  { turn, pointer, wanted, servesOn, change, rules, mayMove }: Replica,
+  { delayMs, monitorMs, hasDefaultTimes, startsFirst }: UpdateRule,
+  { replicas, isAwaited, watch }: TurnInput,
 ): Turn {
   const isLongRunning =
     (change === 'file' || (change === 'secret' && replicas.length > 1)) &&
@@ -230,11 +237,18 @@ function turnOf(
     !isAwaited()
   const from = turn?.from ?? pointer.revision
   const hasNewSecret = change === 'secret' || (change === 'restart' && turn?.hasNewSecret === true)
+  const isProven = replicas.some(
+    (each) =>
+      each.pointer.hash === wanted.hash &&
+      each.condition.kind === 'ready' &&
+      (each.turn === undefined || hasPassed(each, each.turn, watch)),
+  )
   return {
     from,
     delayMs,
     monitorMs,
     ...(mayMove && rules.task === undefined && { mayMove }),
+    ...(hasDefaultTimes && !startsFirst && isProven && { skipsDelay: true }),
     ...(isLongRunning && { mustRun: true }),
     ...(hasNewSecret && { hasNewSecret }),
   }

@@ -4,10 +4,10 @@
  *
  * | command | effect |
  * |---|---|
- * | `file NAME [parallelism=N] [start-first] [rollback] [global] [after=SERVICE:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
+ * | `file NAME [parallelism=N] [start-first] [rollback] [default-times] [global] [after=SERVICE:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
  * | `deploy SERVICE=FILE[*REPLICAS]… [canary=N]` | changes and starts services together |
  * | `start`, `restart`, `stop`, `remove SERVICE…` | a client's request |
- * | `ready`, `crash`, `fail`, `disk-error`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
+ * | `ready`, `unchecked`, `recovered`, `crash`, `fail`, `disk-error`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
  * | `unit-stop`, `unit-start UNIT` | a client's request for one unit |
  * | `lose`, `off`, `back MACHINE…` | a machine is lost, has no placements any more, or is ready again |
  * | `secret`, `wait SECONDS`, `elect` | a new value, time, a new leader |
@@ -35,6 +35,8 @@ const short = (text: string): string => text.replaceAll(/@?\.service/g, '')
 
 const reports = {
   ready: { run: { state: 'running', health: 'healthy' } },
+  unchecked: { run: { state: 'running' } },
+  recovered: { run: { state: 'running', health: 'healthy' }, restarts: 1, restartedMs: 1 },
   crash: { run: runs.restarting, message: 'exit code 1' },
   fail: {
     run: { state: 'running', health: 'unhealthy' },
@@ -58,6 +60,7 @@ function rulesFrom(words: readonly string[]): RolloutRules {
     delayMs: 5000,
     monitorMs: 5000,
     startsFirst: words.includes('start-first'),
+    ...(words.includes('default-times') && ({ hasDefaultTimes: true } as const)),
     ...(words.includes('rollback') && ({ rollsBack: true } as const)),
   }
   return {

@@ -118,7 +118,8 @@ export function readUpdateRule(
   const parallelism = Number(count?.value ?? defaultUpdateRule.parallelism)
   const startsFirst = order === 'start-first'
   const rollsBack = action === 'rollback' && ({ rollsBack: true } as const)
-  return { parallelism, delayMs, monitorMs, startsFirst, ...rollsBack }
+  const defaults = (delay ?? monitor) === undefined && ({ hasDefaultTimes: true } as const)
+  return { parallelism, delayMs, monitorMs, startsFirst, ...rollsBack, ...defaults }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>

@@ -16,3 +16,10 @@ t.test('the monitor time is the delay by default, and the delay is never shorter
   }
   t.match(parse('UpdateMonitor=2h'), { problems: [{ reason: /UpdateMonitor=2h: .* at most 1 h/ }] })
 })
+
+t.test('a file has the default times only if it sets neither', async (t) => {
+  const defaults = { spec: { update: { hasDefaultTimes: true } } }
+  t.has(parse('UpdateParallelism=2'), defaults)
+  t.notHas(parse('UpdateDelay=5s'), defaults)
+  t.notHas(parse('UpdateMonitor=5s'), defaults)
+})
