@@ -9,6 +9,13 @@ export const replicaNames = (service: string, replicas: number | 'global'): read
     ? [service]
     : Array.from({ length: replicas }, (_, at) => service.replace('@', `@${at + 1}`))
 
+/** Whether `replicaNames` includes `unit`. */
+export function isReplicaName(unit: string, service: string, replicas: number | 'global'): boolean {
+  if (replicas === 'global') return unit === service
+  const number = Number(/@([1-9]\d*)\./.exec(unit)?.[1] ?? 1)
+  return number <= replicas && unit === service.replace('@', `@${number}`)
+}
+
 /** Sorts `web@2.service` before `web@10.service`. */
 export const byInstance = (a: string, b: string): number =>
   a.length - b.length || (a < b ? -1 : a > b ? 1 : 0)

@@ -5,8 +5,9 @@
  */
 import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { serviceOf } from '../../base/units/services.ts'
+import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import { conditionWait } from '../../base/units/waits.ts'
-import { isLaunched, type Replica } from './replicas.ts'
+import { isLaunched, isServing, type Replica, unitNameOf } from './replicas.ts'
 import type { RolloutRules } from './types.ts'
 
 export interface DependencyWait {
@@ -18,12 +19,14 @@ export interface DependencyWait {
   readonly needsUser: boolean
 }
 
+export type DependencyWaitOf = Dependencies['waitOf']
+
 /** Checks conditions against one state of the cluster, and caches each result. */
 export class Dependencies {
-  readonly #replicasOf: (service: string) => readonly Replica[]
+  readonly #replicasOf: (service: string) => Rows<Replica>
   readonly #results = new Map<string, DependencyWait | undefined>()
 
-  constructor(replicasOf: (service: string) => readonly Replica[]) {
+  constructor(replicasOf: (service: string) => Rows<Replica>) {
     this.#replicasOf = replicasOf
   }
 
@@ -47,34 +50,56 @@ export class Dependencies {
     purpose: 'update' | 'start',
   ): DependencyWait | undefined {
     const service = serviceOf(name)
-    const others = this.#replicasOf(service).filter(
-      (each) => isLaunched(each) && (name === service || each.unit.name === name),
-    )
-    if (others.length === 0)
+    const all = this.#replicasOf(service)
+    const others = name === service ? all : only(name, all)
+    if (others.where(isLaunched).length === 0)
       return { reason: `needs ${name}, which is not launched`, needsUser: true }
     const isRolling =
-      others.some(({ turn, change }) => turn !== undefined && change === undefined) &&
-      others.some(({ change, servesOn }) => change !== undefined && servesOn !== undefined)
+      others.where(isNewInTurn).length > 0 && others.where(servesOutdated).length > 0
     if (purpose === 'start' && kind !== 'completed' && isRolling) return undefined
-    // A global unit meets a condition if it does so on any machine.
-    const met = new Set(
-      others.flatMap((each) => (hasReached(each, kind, isOrderedAcrossMachines) ? each.unit : [])),
-    )
-    const unmet = others.find(({ unit }) => !met.has(unit))
-    return unmet && waitFor(unmet, kind)
+    // Units on one machine lose it together, so there an exit counts before the store has recorded it.
+    const isUnmet = unmetTests[kind === 'completed' && !isOrderedAcrossMachines ? 'exited' : kind]
+    let met: string | undefined
+    for (const replica of others.where(isUnmet)) {
+      const unit = replica.unit.name
+      // A global unit meets a condition if it does so on any machine.
+      if (unit !== met && others.of(unit).every(isUnmet)) return waitFor(replica, kind)
+      met = unit
+    }
+    return undefined
   }
+}
+
+function only(unit: string, replicas: Rows<Replica>): Rows<Replica> {
+  const table = new UnitTable(unitNameOf)
+  table.set(unit, replicas.of(unit))
+  return table
+}
+
+const isNewInTurn = (replica: Replica): boolean =>
+  isLaunched(replica) && replica.turn !== undefined && replica.change === undefined
+
+const servesOutdated = (replica: Replica): boolean =>
+  isLaunched(replica) && replica.change !== undefined && isServing(replica)
+
+type Stage = StartCondition['kind'] | 'exited'
+
+const isShortOf = (stage: Stage) => (replica: Replica) => isLaunched(replica) && !hasReached(replica, stage)
+
+const unmetTests = {
+  started: isShortOf('started'),
+  healthy: isShortOf('healthy'),
+  exited: isShortOf('exited'),
+  completed: isShortOf('completed'),
 }
 
 function hasReached(
   { change, condition, unit, restartedMs, rules }: Replica,
-  kind: StartCondition['kind'],
-  isAcrossMachines: boolean,
+  stage: Stage,
 ): boolean {
   if (change !== undefined) return false
-  if (kind === 'healthy') return condition.kind === 'ready' && condition.hasHealthCheck
-  // Units on one machine lose it together, so there an exit counts before the store has recorded it.
-  if (kind === 'completed')
-    return condition.kind === 'completed' || (condition.kind === 'exited' && !isAcrossMachines)
+  if (stage === 'healthy') return condition.kind === 'ready' && condition.hasHealthCheck
+  if (stage !== 'started') return condition.kind === 'completed' || condition.kind === stage
   // A run that has ended may have ended before its hooks.
   if (rules.hasStartHooks && condition.kind === 'crashing') return false
   const hasRun = !rules.hasStartHooks && (unit.ended !== undefined || restartedMs !== undefined)

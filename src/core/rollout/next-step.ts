@@ -1,38 +1,41 @@
 /**
  * Decides the next step of one service: which units are created, started, stopped, updated and deleted, and what its
  * status is. Updates, restarts, changed secrets, canaries, rollbacks, scaling and ordered stops all pass through here.
- * `docs/explanation/services.md` describes the model, and `test/core/rollout/testdata` has its cases.
+ * `docs/explanation/services.md` describes the model, and `test/core/rollout/testdata` has its cases. `memory.ts` explains
+ * why a step costs only what has changed.
  */
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { startFaultOf } from '../../base/units/run.ts'
-import { pointerOn, replicaNames } from '../../base/units/services.ts'
+import { byInstance, pointerOn, replicaNames } from '../../base/units/services.ts'
+import type { Rows } from '../../base/units/unit-table.ts'
 import type { CountedService, ServiceStatus } from '../records/schemas/service.ts'
 import type { Hold, Pointer, StoredUnit, Turn } from '../records/schemas/unit.ts'
 import { mayRun } from './condition.ts'
 import {
   type Dependencies,
   type DependencyWait,
+  type DependencyWaitOf,
   findStoppingDependents,
   type Sibling,
 } from './dependencies.ts'
+import type { RolloutMemory } from './memory.ts'
 import { pointerOf, pointerTo, versionOf, versionOfReplica, withPointer } from './pointer.ts'
-import { isLaunched, type Replica } from './replicas.ts'
+import { isKept, isLaunched, needsNewFile, type Replica } from './replicas.ts'
 import { failureOf, statusOf } from './status.ts'
 import { Stopwatch } from './stopwatch.ts'
-import { changesNetwork, chooseMoves, firstTurn, hasPassed, isTrialOpen } from './turns.ts'
-import type { Copy, Observations, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
+import { chooseMoves, firstTurn, isTrialOpen, type Moves, type TimedReplica } from './turns.ts'
+import type { Copy, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
 
 /** A stop waits at most this long for each service that must stop first, plus its own grace period. */
 const stopOrderMsMax = 300_000
 
 export interface StepInput {
   readonly service: ServiceSituation
-  /** The result of `replicasOf`. */
-  readonly replicas: readonly Replica[]
+  /** The step updates it. Mark each unit as changed once it is written, and all units if the writes are not made. */
+  readonly memory: RolloutMemory
   readonly dependencies: Dependencies
   /** The services of the same project, including this one. */
   readonly siblings: () => readonly Sibling[]
-  readonly observations: Observations
   readonly nowMs: number
   readonly wallMs: number
 }
@@ -54,8 +57,10 @@ export interface Step {
   readonly failure: UpdateFailure | undefined
   /** A serving unit that has start-first, but stops first in this step, because its network changes. */
   readonly stopsFirst: string | undefined
-  /** Pass these to the next step. */
-  readonly observations: Observations
+  /** The units that the step has looked at. They include all that have changed, and all existing ones in `writes`. */
+  readonly visited: readonly UnitSituation[]
+  /** No time is being measured, so an empty memory would lead to the same steps. */
+  readonly isAtRest: boolean
   /** The time of the next step, unless a record changes earlier. */
   readonly wakeAtMs: number | undefined
 }
@@ -68,87 +73,94 @@ export interface UpdateFailure {
 
 /** Yields after each unit. */
 export function* nextStep(input: StepInput): Generator<undefined, Step> {
-  const { service, replicas } = input
+  const { service, memory, nowMs } = input
   const { record, status: previous } = service
-  const watch = new Stopwatch(input.observations, input.nowMs)
+  const { replicas } = memory
+  const { units } = memory.set
+  const dependencyWaitOf: DependencyWaitOf = (rules, purpose) => dependencyWait(input, rules, purpose)
+  const watch = new Stopwatch(memory.observations, nowMs)
   const counted = record?.kind === 'counted' ? record : undefined
   const isRequested = counted !== undefined && counted.request !== previous?.applied
   const stoppingDependent = isRequested ? findStopBlocker(input, counted, watch) : undefined
+  memory.observations = watch.observations
   // A removal also stops a unit that a user has started again since.
   const applies = isRequested || counted?.desired === 'removed'
   const request = applies && stoppingDependent === undefined ? counted : undefined
+  if (isRequested && request !== undefined) memory.set.markAllChanged()
+  const names = yield* memory.visit({ service, dependencyWaitOf, nowMs })
   const created = counted === undefined ? [] : yield* createUnits(input, counted)
-  const moves = chooseMoves({
-    service,
-    watch,
-    replicas: counted?.desired === 'removed' ? [] : replicas,
-    created: created.filter(({ record: unit }) => unit?.desired === 'launched').length,
-    waitsForDependency: ({ rules }) => dependencyWait(input, rules, 'update') !== undefined,
-    isAwaited: () => isAwaited(input),
-  })
+  const moves = movesOf(input, created)
+  for (const { unit } of moves.keys()) names.add(unit.name)
+  const visited = [...names].toSorted(byInstance).flatMap((name) => units.of(name))
   const isRemoving = counted?.desired === 'removed' && stoppingDependent === undefined
-  const changes = yield* changeUnits(input, { moves, request, isRemoving, watch })
-  const isChanging = changes.isChanging || created.length + moves.size > 0
-  const isStopping = isRemoving || request?.desired === 'loaded'
+  const changes = yield* changeUnits(input, { visited, moves, request, isRemoving })
   const status = statusOf({
     service,
+    units,
     replicas,
     stoppingDependent,
-    watch,
-    isChanging,
-    isStopping,
+    dependencyWaitOf,
+    isChanging: changes.isChanging || created.length + moves.size > 0,
+    isStopping: isRemoving || request?.desired === 'loaded',
     applied: request?.request ?? previous?.applied ?? 0,
-    dependencyWaitOf: ({ unit, change, rules }) =>
-      change === undefined && unit.hold === undefined
-        ? undefined
-        : dependencyWait(input, rules, change === undefined ? 'start' : 'update'),
   })
-  const isEmpty = status.phase === 'stopped' && service.units.every((each) => !each.record)
-  const isQuiet = status.phase === 'ready' && replicas.every(({ turn }) => turn === undefined)
+  const isEmpty = status.phase === 'stopped' && units.where(hasRecord).length === 0
+  const wakeAtMs = Math.min(watch.wakeAtMs ?? Infinity, memory.wakeAtMs ?? Infinity)
   return {
     writes: [...changes.writes, ...created],
     status: isEmpty && (counted?.desired ?? 'removed') === 'removed' ? undefined : status,
     failure: findFailure(replicas, previous?.stable),
-    stopsFirst: moves.keys().find((each) => stopsFirst(each, service))?.unit.name,
-    observations: isQuiet ? new Map() : watch.observations,
-    wakeAtMs: watch.wakeAtMs,
+    stopsFirst: moves.keys().find(stopsFirst)?.unit.name,
+    visited,
+    isAtRest: status.phase === 'stopped' || (status.phase === 'ready' && replicas.where(hasTurn).length === 0),
+    wakeAtMs: wakeAtMs === Infinity ? undefined : wakeAtMs,
   }
 }
 
-const stopsFirst = (replica: Replica, service: ServiceSituation): boolean =>
-  replica.rules.update?.startsFirst === true &&
-  replica.servesOn !== undefined &&
-  changesNetwork(replica, service)
+const hasRecord = ({ record }: UnitSituation): boolean => record !== undefined
+const hasTurn = ({ turn }: Replica): boolean => turn !== undefined
+
+const stopsFirst = ({ claim }: TimedReplica): boolean =>
+  claim?.update?.startsFirst === true && claim.isServing && claim.changesNetwork
+
+function movesOf(input: StepInput, created: readonly UnitWrite[]): Moves {
+  const { service, memory } = input
+  if (service.record?.kind === 'counted' && service.record.desired === 'removed') return new Map()
+  return chooseMoves({
+    service,
+    replicas: memory.replicas,
+    created: created.filter(({ record }) => record?.desired === 'launched').length,
+    isAwaited: () => isAwaited(input),
+  })
+}
 
 interface Changes {
-  readonly moves: ReadonlyMap<Replica, Turn | undefined>
+  readonly visited: readonly UnitSituation[]
+  readonly moves: Moves
   /** A start or stop that reaches the units in this step. */
   readonly request: CountedService | undefined
   readonly isRemoving: boolean
-  readonly watch: Stopwatch
 }
 
 /** The writes of the existing units. `isChanging`: a unit is deleted, started, stopped or tried again. */
 function* changeUnits(
   input: StepInput,
-  { moves, request, isRemoving, watch }: Changes,
+  { visited, moves, request, isRemoving }: Changes,
 ): Generator<undefined, { readonly writes: readonly UnitWrite[]; readonly isChanging: boolean }> {
-  const { service, replicas } = input
-  const byUnit = Map.groupBy(replicas, ({ unit }) => unit.name)
   const deleted: UnitWrite[] = []
   const changed: UnitWrite[] = []
   let isChanging = false
-  for (const situation of service.units) {
+  for (const situation of visited) {
     const { name, record: unit, copies, crash } = situation
     if (unit === undefined) continue
-    const own = byUnit.get(name)
+    const own = input.memory.replicas.of(name)
     // A unit is stopped first. Once it is deleted, no record holds its grace period, or says whether it still runs.
     const isStopped = unit.desired !== 'launched' && !copies.some(mayRun)
-    if (own === undefined || (isRemoving && isStopped)) {
+    if (own.length === 0 || (isRemoving && isStopped)) {
       deleted.push({ name, record: undefined, forgetsCrashes: true })
       continue
     }
-    const updated = withTurns(situation, own, moves, watch)
+    const updated = withTurns(situation, own, moves)
     const next = withHold(input, own, request ? withRequest(updated, request, copies) : updated)
     const forgetsCrashes = crash !== undefined && (request !== undefined || next.hash !== unit.hash)
     if (forgetsCrashes || !isSameUnit(next, unit))
@@ -195,23 +207,26 @@ function holdOf(input: StepInput, rules: RolloutRules): Hold | undefined {
   return awaited === undefined ? { message } : { awaited, message }
 }
 
+const keptUnitOf = (replica: Replica): string | undefined => isKept(replica) ? replica.unit.name : undefined
+
 /** While a new version has not proved itself, a new replica gets the version of one that works. */
 function* createUnits(
   input: StepInput,
   counted: CountedService,
 ): Generator<undefined, UnitWrite[]> {
-  const { service, replicas, wallMs } = input
+  const { service, wallMs } = input
+  const { replicas } = input.memory
   const { desired, restartRequests } = counted
-  if (desired === 'removed') return []
-  const existing = new Set(replicas.map(({ unit }) => unit.name))
+  const count = counted.replicas === 'global' ? 1 : counted.replicas
+  if (desired === 'removed' || replicas.groupedBy(keptUnitOf).size === count) return []
   const { stable, waitsFor } = { ...service.status }
   const works = ({ change, servesOn, pointer }: Replica): boolean =>
     change === 'file' && (servesOn !== undefined || pointer.revision === stable)
   const isHeldUp = waitsFor?.kind === 'dependency' || isTrialOpen(replicas, service)
-  const proven = isHeldUp ? replicas.find(works) : undefined
+  const proven = isHeldUp ? replicas.all.find(works) : undefined
   const writes: UnitWrite[] = []
   for (const name of replicaNames(service.name, counted.replicas)) {
-    if (existing.has(name)) continue
+    if (replicas.of(name).length > 0) continue
     const version = proven?.pointer ?? versionOfReplica(counted, name)
     const rules = service.rulesOf(name, version.revision)
     const secrets = rules.secrets.map((each) => [each, service.restartVersionOf(each)] as const)
@@ -229,11 +244,10 @@ function* createUnits(
 /** Returns the unit after `moves`, and without the turns that have passed. `own` has at least one replica. */
 function withTurns(
   { record, lostMachines }: UnitSituation,
-  own: readonly Replica[],
-  moves: ReadonlyMap<Replica, Turn | undefined>,
-  watch: Stopwatch,
+  own: readonly TimedReplica[],
+  moves: Moves,
 ): StoredUnit {
-  const [{ unit, wanted, machine: first, change }] = own as [Replica]
+  const [{ unit, wanted, machine: first, change }] = own as [TimedReplica]
   // A global unit that is placed nowhere keeps the pointers of its machines.
   if (first === undefined && change === undefined && unit.behind !== undefined) return unit
   const moved = own.filter((each) => moves.has(each))
@@ -244,10 +258,9 @@ function withTurns(
   const base: StoredUnit = isMoved ? withPointer(unit, wanted) : kept
   const inTurn = own.flatMap((each) => {
     if (moves.has(each)) return moves.get(each) ? each : []
-    const isOver = each.turn === undefined || hasPassed(each, each.turn, watch)
-    return isOver || (isMoved && each.change !== undefined) ? [] : each
+    return !each.isOnTrial || (isMoved && each.change !== undefined) ? [] : each
   })
-  const { machines: _machines, ...turn } = moves.get(moved[0] as Replica) ?? unit.turn ?? noTurn
+  const { machines: _machines, ...turn } = moves.get(moved[0] as TimedReplica) ?? unit.turn ?? noTurn
   const machines = inTurn.flatMap(({ machine }) => machine ?? [])
   const isOpen = waiting.length + inTurn.length > 0
   const behind = groupByPointer(base.hash, [
@@ -331,31 +344,26 @@ const isSameUnit = (a: StoredUnit, b: StoredUnit): boolean =>
   sameJson({ ...a, file: undefined }, { ...b, file: undefined })
 
 /** As in Swarm, a single failure of a new container fails the update, unless the service has been ready with it. */
-function findFailure(
-  replicas: readonly Replica[],
-  stable: string | undefined,
-): UpdateFailure | undefined {
+function findFailure(replicas: Rows<Replica>, stable: string | undefined): UpdateFailure | undefined {
   // A replica that the update adds has no earlier revision, but the others wait for it.
-  const awaited = replicas.find(({ change }) => change === 'file')?.wanted.revision
-  for (const replica of replicas) {
-    const { unit, turn, pointer, change, rules, condition, restartedMs } = replica
-    const isNew =
-      turn?.from === undefined ? pointer.revision === awaited : turn.from !== pointer.revision
-    const isUpdated = turn !== undefined && isNew && !change
-    if (
-      !isUpdated ||
-      turn.hasNewSecret === true ||
-      pointer.revision === stable ||
-      !isLaunched(replica) ||
-      rules.update?.rollsBack !== true
-    )
-      continue
-    if (condition.kind === 'failed' && condition.isMachineFault) continue
-    const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
-    let reason = failureOf(replica)
-    if (condition.kind === 'crashing') reason ??= condition.reason
-    else if (restartedMs !== undefined) reason ??= restart
-    if (reason !== undefined) return { unit: unit.name, revision: pointer.revision, reason }
+  const awaited = replicas.where(needsNewFile)[0]?.wanted.revision
+  for (const replica of replicas.where(asksForRollback)) {
+    const { unit, turn } = replica
+    const { revision } = replica.pointer
+    const isNew = turn?.from === undefined ? revision === awaited : turn.from !== revision
+    if (isNew && revision !== stable) return { unit: unit.name, revision, reason: rollbackReasonOf(replica) ?? '' }
   }
   return undefined
+}
+
+const asksForRollback = (replica: Replica): boolean => rollbackReasonOf(replica) !== undefined
+
+function rollbackReasonOf(replica: Replica): string | undefined {
+  const { unit, turn, change, rules, condition, restartedMs } = replica
+  if (turn === undefined || turn.hasNewSecret === true || change !== undefined) return undefined
+  if (!isLaunched(replica) || rules.update?.rollsBack !== true) return undefined
+  if (condition.kind === 'failed' && condition.isMachineFault) return undefined
+  if (condition.kind === 'crashing') return condition.reason
+  const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
+  return failureOf(replica) ?? (restartedMs === undefined ? undefined : restart)
 }

@@ -1,6 +1,6 @@
 /** The replicas of a service: what each one runs, what it should run, and how it is doing. */
 import { hasHealthyContainer, isActive } from '../../base/units/run.ts'
-import { pointerOn, replicaNames } from '../../base/units/services.ts'
+import { isReplicaName, pointerOn } from '../../base/units/services.ts'
 import type { Pointer, StoredUnit, Turn } from '../records/schemas/unit.ts'
 import { type Condition, conditionOf } from './condition.ts'
 import { pointerOf, pointerTo, wantedRestart, wantedVersion } from './pointer.ts'
@@ -30,82 +30,33 @@ export interface Replica {
   readonly mayMove: boolean
   /** The unit belongs to no project. */
   readonly isNamed: boolean
-  /** Scaling down removes the unit, but not yet: see `withStandIns`. */
-  readonly isStandIn?: true
+  /** Scaling down removes the unit. A step sees such a replica only while it is a stand-in (`replica-set.ts`). */
+  readonly isSurplus: boolean
 }
 
-/**
- * Returns the replicas in the order of their units, without the units that scaling down removes. Yields after each unit,
- * whose file may have to be parsed.
- */
-export function* replicasOf(service: ServiceSituation): Generator<undefined, readonly Replica[]> {
-  const all: Replica[] = []
-  for (const unit of service.units) {
-    if (unit.record === undefined) continue
-    for (const replica of replicasOfUnit(service, unit, unit.record)) all.push(replica)
-    yield undefined
-  }
-  const replicas = withStandIns(service, all)
-  if (!replicas.some(({ change }) => change === 'secret')) return replicas
-  const isServing = replicas.some(({ servesOn }) => servesOn !== undefined)
-  const skipped = new Set(
-    replicas.flatMap((each) =>
-      each.change === 'secret' && ignoresSecrets(each, replicas.length, isServing) ? each.unit : [],
-    ),
-  )
-  // These units note the secrets' new versions, but keep their hash. They get the new values when they next start.
-  return replicas.map((each) =>
-    skipped.has(each.unit) && each.change === 'secret'
-      ? { ...each, change: undefined, wanted: { ...each.wanted, hash: each.pointer.hash } }
-      : each,
-  )
-}
-
-/**
- * Scaling down removes the highest numbers, but an update begins with the lowest. So for each remaining replica that is in
- * its turn or has failed in the update, one of the others stays as a *stand-in*.
- */
-function withStandIns({ name, record, status }: ServiceSituation, all: Replica[]): Replica[] {
-  if (record?.kind !== 'counted') return all
-  const wanted = new Set(replicaNames(name, record.replicas))
-  const { kept = [], surplus = [] } = Object.groupBy(all, ({ unit }) =>
-    wanted.has(unit.name) ? 'kept' : 'surplus',
-  )
-  const isUpdating = all.some(({ change }) => change === 'file')
-  const failed = status?.waitsFor?.kind === 'failure' ? status.waitsFor.unit : undefined
-  const isInDoubt = (each: Replica): boolean =>
-    each.rules.update !== undefined &&
-    !hasFinished(each) &&
-    (each.turn?.from !== undefined ||
-      (isUpdating && isLaunched(each) && (!isUp(each) || each.unit.name === failed)))
-  const standIns = surplus
-    .filter((each) => isLaunched(each) && each.turn?.from === undefined && !hasFinished(each))
-    .toSorted((a, b) => Number(isUp(b)) - Number(isUp(a)))
-    .slice(0, kept.filter(isInDoubt).length)
-  return [...kept, ...standIns.map((each) => ({ ...each, isStandIn: true as const }))]
-}
+type ServiceFacts = Pick<ServiceSituation, 'record' | 'rulesOf' | 'restartVersionOf'>
 
 /** Whether a restart for a changed secret would throw work away, or do finished work again. */
 export function ignoresSecrets(
   { unit, rules, condition, turn, servesOn }: Replica,
-  replicaCount: number,
-  isServiceServing: boolean,
+  service: { readonly hasSeveral: boolean; readonly isServing: boolean },
 ): boolean {
   if (unit.desired !== 'launched') return false
-  if (rules.task === 'one-off' || (rules.task === 'job-mode' && replicaCount > 1)) return true
+  if (rules.task === 'one-off' || (rules.task === 'job-mode' && service.hasSeveral)) return true
   // A wrong value may have ended the replica in its turn. It must try the next value first.
-  if (turn?.mustRun === true && replicaCount > 1) return false
+  if (turn?.mustRun === true && service.hasSeveral) return false
   if (condition.kind === 'exited' || condition.kind === 'completed') return true
   // With `RemainAfterExit=`, a unit is ready although its container has exited.
   if (condition.kind === 'ready') return servesOn === undefined
-  return unit.ended !== undefined && !isServiceServing
+  return unit.ended !== undefined && !service.isServing
 }
 
-function replicasOfUnit(
-  service: ServiceSituation,
-  { copies, crash, lostMachines, lockedVolume }: UnitSituation,
-  unit: StoredUnit,
+export function replicasOfUnit(
+  service: ServiceFacts,
+  { record: unit, copies, crash, lostMachines, lockedVolume }: UnitSituation,
 ): Replica[] {
+  if (unit === undefined) return []
+  const counted = service.record?.kind === 'counted' ? service.record : undefined
   const wanted = wantedPointer(service, unit)
   const rules = service.rulesOf(unit.name, wanted.revision)
   const placed = copies.filter(({ placement }) => placement !== undefined)
@@ -130,14 +81,15 @@ function replicasOfUnit(
         ?.restartedMs,
       isDisplaced: own.some((copy) => copy.placement?.displaced === true),
       mayMove: machine === undefined && own.length === 1 && own.every(servesWithoutVolume),
-      isNamed: service.record?.kind !== 'counted',
+      isNamed: counted === undefined,
+      isSurplus: counted !== undefined && !isReplicaName(unit.name, counted.name, counted.replicas),
     }
   }
   const isGlobal = rules.isGlobal && service.rulesOf(unit.name, unit.revision ?? '').isGlobal
   if (!isGlobal || placed.length === 0) return [replicaOn(undefined, placed)]
   const present = placed.map((copy) => replicaOn(copy.machine, [copy]))
   const isUntried =
-    present.some(({ change }) => change === 'file') && !present.some(hasProvedItself)
+    present.some(needsNewFile) && !present.some(hasProvedItself)
   // A lost machine keeps its turn until another one has proved the new revision, which may have caused the loss.
   const lost = lostMachines
     .filter((machine) => isUntried && unit.turn?.machines?.includes(machine))
@@ -152,7 +104,7 @@ const servesWithoutVolume = ({ state }: Copy): boolean =>
   hasHealthyContainer(state) &&
   state.hasVolume === undefined
 
-function wantedPointer(service: ServiceSituation, unit: StoredUnit): Pointer {
+function wantedPointer(service: ServiceFacts, unit: StoredUnit): Pointer {
   const version = wantedVersion(service.record, unit)
   const secrets = service
     .rulesOf(unit.name, version.revision)
@@ -168,6 +120,10 @@ function changeBetween(pointer: Pointer, wanted: Pointer): Replica['change'] {
   return secrets.some(([name, at]) => pointer.secrets?.[name] !== at) ? 'secret' : undefined
 }
 
+export const unitNameOf = ({ unit }: Replica): string => unit.name
+export const isKept = ({ isSurplus }: Replica): boolean => !isSurplus
+export const isServing = ({ servesOn }: Replica): boolean => servesOn !== undefined
+export const needsNewFile = ({ change }: Replica): boolean => change === 'file'
 export const isLaunched = ({ unit }: Replica): boolean => unit.desired === 'launched'
 
 /** Whether the container has exited with 0, and was allowed to. */

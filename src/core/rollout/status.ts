@@ -1,12 +1,12 @@
 /** Judges how far a service is. The command line, the dashboard and the alerts show this status, and judge nothing. */
 import { cutText } from '../../base/text/text.ts'
+import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import { mayRun } from './condition.ts'
-import type { DependencyWait } from './dependencies.ts'
+import type { DependencyWait, DependencyWaitOf } from './dependencies.ts'
 import { deploymentOf } from './history.ts'
-import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
-import type { Stopwatch } from './stopwatch.ts'
-import { findSetbacks, isReadyFor, standingFailure, steadyMs } from './turns.ts'
+import { hasFinished, isLaunched, isUp, type Replica, unitNameOf } from './replicas.ts'
+import { findSetbacks, isReadyFor, type JudgeInput, standingFailure, steadyMs, type TimedReplica } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
@@ -17,9 +17,15 @@ const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000, operator
 const exitMs = 5000
 const reasonMax = 1024
 
+export interface JudgedReplica extends TimedReplica {
+  /** Undefined if the replica does not keep the service from being ready. */
+  readonly wait: JudgedWait | undefined
+}
+
 export interface StatusInput {
   readonly service: ServiceSituation
-  readonly replicas: readonly Replica[]
+  readonly units: Rows<UnitSituation>
+  readonly replicas: Rows<JudgedReplica>
   /** The step stops all replicas. */
   readonly isStopping: boolean
   /** The step creates, starts, stops or moves units, so `replicas` is about to be outdated. */
@@ -27,25 +33,44 @@ export interface StatusInput {
   readonly applied: number
   /** A service that must stop before this one. */
   readonly stoppingDependent: string | undefined
-  readonly dependencyWaitOf: (replica: Replica) => DependencyWait | undefined
-  readonly watch: Stopwatch
+  readonly dependencyWaitOf: DependencyWaitOf
 }
+
+/** Makes a query that ignores the replicas that are not launched. */
+const ifLaunched =
+  <T>(read: (replica: Replica) => T) =>
+  (replica: Replica): T | undefined =>
+    isLaunched(replica) ? read(replica) : undefined
+
+const isUpToDate = ifLaunched(({ change }) => change === undefined)
+const isOutdated = ifLaunched(({ change }) => change !== undefined)
+const hasTurn = ifLaunched(({ turn }) => turn !== undefined)
+const countsAsReady = ifLaunched(isUp)
+const countsAsCompleted = ifLaunched(hasFinished)
+const revisionOf = ifLaunched(({ pointer }) => pointer.revision)
+const servingMachineOf = ifLaunched(({ servesOn }) => servesOn)
+const latestRestartFirst = ifLaunched(({ restartedMs }) => restartedMs && -restartedMs)
+
+const noReplicas: Rows<JudgedReplica> = new UnitTable<JudgedReplica>(unitNameOf)
+
+/** The rows of the only group. Empty if there are several groups. */
+const onlyGroup = <Row>(groups: ReadonlyMap<string, readonly Row[]>): readonly Row[] =>
+  groups.size === 1 ? (groups.values().next().value ?? []) : []
 
 export function statusOf(input: StatusInput): ServiceStatus {
   const { name, observed, status: previous } = input.service
-  const launched = input.isStopping ? [] : input.replicas.filter(isLaunched)
-  const { phase, waitsFor } = judge(input, launched)
+  const replicas = input.isStopping ? noReplicas : input.replicas
+  const { phase, waitsFor } = judge(input, replicas)
   const failed = failureAfter(input, { phase, ...(waitsFor && { waitsFor }) })
-  const revisions = new Set(launched.map(({ pointer }) => pointer.revision))
-  const stable = phase === 'ready' && revisions.size === 1 ? [...revisions][0] : previous?.stable
+  const [uniform] = onlyGroup(replicas.groupedBy(revisionOf))
+  const stable = phase === 'ready' && uniform ? uniform.pointer.revision : previous?.stable
   const isAtRest = phase === 'ready' || phase === 'stopped'
   const finished = isAtRest ? deploymentOf(input.service.record) : previous?.finished
-  const serving = launched.flatMap(({ servesOn }) => servesOn ?? [])
-  const onlyMachine = serving.length > 1 && new Set(serving).size === 1 ? serving[0] : undefined
-  const completed = launched.filter(hasFinished).length
-  const [lastRestart] = launched
-    .flatMap(({ unit, restartedMs: atMs }) => (atMs === undefined ? [] : { unit: unit.name, atMs }))
-    .toSorted((a, b) => b.atMs - a.atMs)
+  const together = onlyGroup(replicas.groupedBy(servingMachineOf))
+  const onlyMachine = together.length > 1 ? together[0]?.servesOn : undefined
+  const completed = replicas.where(countsAsCompleted).length
+  const restarted = replicas.lowest(latestRestartFirst)
+  const lastRestart = restarted && { unit: restarted.unit.name, atMs: restarted.restartedMs ?? 0 }
   return {
     v: 1,
     service: name,
@@ -53,9 +78,9 @@ export function statusOf(input: StatusInput): ServiceStatus {
     applied: input.applied,
     phase,
     counts: {
-      wanted: launched.length,
-      updated: launched.filter(({ change }) => change === undefined).length,
-      ready: launched.filter(isUp).length,
+      wanted: replicas.where(isLaunched).length,
+      updated: replicas.where(isUpToDate).length,
+      ready: replicas.where(countsAsReady).length,
       ...(completed > 0 && { completed }),
     },
     ...(waitsFor && { waitsFor: { ...waitsFor, reason: cutText(waitsFor.reason, reasonMax) } }),
@@ -77,14 +102,14 @@ function failureAfter(
   const standing = standingFailure(replicas, status?.failed)
   if (standing !== undefined || phase !== 'paused' || waitsFor?.kind !== 'failure') return standing
   const { unit, hash } = waitsFor
-  const replica = replicas.find((each) => each.unit.name === unit && each.pointer.hash === hash)
+  const replica = replicas.of(unit).find(({ pointer }) => pointer.hash === hash)
   const revision = replica?.rules.isGlobal === false ? replica.pointer.revision : undefined
   if (revision === undefined || revision === status?.stable) return undefined
   return standingFailure(replicas, { unit, revision })
 }
 
-function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
-  const { service, stoppingDependent, isChanging } = input
+function judge(input: StatusInput, replicas: Rows<JudgedReplica>): Judgement {
+  const { service, units, stoppingDependent, isChanging } = input
   if (stoppingDependent !== undefined) {
     const reason = `waits until ${stoppingDependent} has stopped`
     return {
@@ -92,41 +117,27 @@ function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
       waitsFor: { unit: service.name, hash: '', kind: 'stop', reason },
     }
   }
-  if (launched.length === 0)
-    return stopping(
-      service.units.find(({ copies }) => copies.some(mayRun)),
-      isChanging,
-      'stopped',
-    )
-  const waits = launched
-    .filter((each) => !isSettled(each, input))
-    .map((replica) => ({ replica, ...waitOf(replica, input) }))
-    .toSorted((a, b) => rankOf(a) - rankOf(b))
-  const [first] = waits
-  if (first === undefined)
-    return stopping(
-      wasReady(service) ? undefined : service.units.find(hasLeftover),
-      isChanging,
-      'ready',
-    )
-  if (!first.isProblem) {
+  if (replicas.where(isLaunched).length === 0) return stopping(units.where(mayStillRun)[0], isChanging, 'stopped')
+  const first = replicas.lowest(rankOf)
+  if (first?.wait === undefined)
+    return stopping(wasReady(service) ? undefined : units.where(hasLeftover)[0], isChanging, 'ready')
+  const { isProblem, ...judged } = first.wait
+  // Another unit of the dependency may be the awaited one by now.
+  const wait = judged.kind === 'dependency' ? waitFor(first, causeOf(first, input)) : judged
+  if (!isProblem) {
     // A replica that counts as ready must not be called unready.
-    const kind = first.wait.kind === 'start' && isUp(first.replica) ? 'rollout' : first.wait.kind
-    return (
-      stoppedInTurn(input, launched) ?? { phase: 'progressing', waitsFor: { ...first.wait, kind } }
-    )
+    const kind = wait.kind === 'start' && isUp(first) ? 'rollout' : wait.kind
+    return stoppedInTurn(input) ?? { phase: 'progressing', waitsFor: { ...wait, kind } }
   }
-  const isUpdating =
-    first.replica.turn?.from !== undefined || launched.some(({ change }) => change !== undefined)
-  return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: first.wait }
+  const isUpdating = first.turn?.from !== undefined || replicas.where(isOutdated).length > 0
+  return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: wait }
 }
 
 /** The pause of an update whose only turn belongs to a unit that was stopped or removed. */
 function stoppedInTurn(
   { replicas, service, isChanging }: StatusInput,
-  launched: readonly Replica[],
 ): Judgement | undefined {
-  if (isChanging || launched.some(({ turn }) => turn !== undefined)) return undefined
+  if (isChanging || replicas.where(hasTurn).length > 0) return undefined
   const stopped = findSetbacks(replicas, service).find((each) => !isLaunched(each))?.unit.name
   const unit = stopped ?? standingFailure(replicas, service.status?.failed)?.unit
   if (unit === undefined) return undefined
@@ -148,31 +159,41 @@ function stopping(
   return { phase: 'progressing', waitsFor: { unit: unit.name, hash: '', kind: 'stop', reason } }
 }
 
+const mayStillRun = ({ copies }: UnitSituation): boolean => copies.some(mayRun)
+
 /** Whether a container may still run although its unit was deleted, or has moved to another machine. */
 const hasLeftover = ({ record, copies }: UnitSituation): boolean =>
   copies.some((copy) => (record === undefined || copy.placement === undefined) && mayRun(copy))
 
-const wasReady = ({ status, observed }: ServiceSituation): boolean =>
+export const wasReady = ({ status, observed }: ServiceSituation): boolean =>
   status?.phase === 'ready' && status.observed === observed
 
-function isSettled(replica: Replica, { service, watch }: StatusInput): boolean {
-  const { change, condition, turn, unit } = replica
+/** The problem that the status reports, unless a client has made a request since. */
+export const reportedProblem = ({ status, observed }: ServiceSituation): Wait | undefined =>
+  status?.observed === observed && status.phase !== 'progressing' ? status.waitsFor : undefined
+
+/** A run that has settled stays so, whatever happens to other replicas. Only a request to a ready service starts its wait again. */
+function isSettled(replica: Replica, { service, watch }: JudgeInput): boolean {
+  const { change, condition, turn, machine, pointer } = replica
   if (change !== undefined) return false
-  if (hasFinished(replica))
-    return (
-      condition.kind === 'completed' ||
-      wasReady(service) ||
-      watch.hasLasted(`exited ${unit.name}`, exitMs)
-    )
-  if (wasReady(service)) return isReadyFor(replica, 0, watch)
-  const isSteady = isReadyFor(replica, Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
-  if (condition.kind !== 'ready' || replica.isDisplaced) return false
-  // A state is deleted with its placement. Give the old machine time to report that its container still stops.
-  return watch.hasLasted(`moved ${unit.name}`, steadyMs) && isSteady
+  if (condition.kind !== 'ready' && !hasFinished(replica)) return false
+  if (condition.kind === 'completed') return true
+  const settled = `settled ${pointer.hash} ${condition.kind === 'ready' ? condition.run : machine}`
+  if (service.status?.phase === 'ready' && !wasReady(service))
+    for (const fact of [settled, 'exited', 'moved']) watch.forget(fact)
+  const isKnown = wasReady(service) || watch.knows(settled)
+  const unlessKnown = (ms: number): number => (isKnown ? 0 : ms)
+  if (condition.kind === 'ready') {
+    const isSteady = isReadyFor(replica, unlessKnown(Math.max(steadyMs, turn?.monitorMs ?? 0)), watch)
+    if (replica.isDisplaced && !isKnown) return false
+    // A state is deleted with its placement. Give the old machine time to report that its container still stops.
+    if (!watch.hasLasted('moved', unlessKnown(steadyMs)) || !isSteady) return false
+  } else if (!watch.hasLasted('exited', unlessKnown(exitMs))) return false
+  watch.note(settled)
+  return true
 }
 
-interface JudgedWait {
-  readonly wait: Wait
+interface JudgedWait extends Wait {
   /** The wait is not expected to end by itself. */
   readonly isProblem: boolean
 }
@@ -180,46 +201,48 @@ interface JudgedWait {
 const kindsByRank = ['failure', 'machine', 'operator', 'start', 'dependency']
 
 /** The cause comes before its effects: a failure before a replica that only waits for its turn. */
-const rankOf = ({ wait, isProblem, replica }: JudgedWait & { readonly replica: Replica }): number =>
-  (isProblem ? 0 : 100) +
-  (replica.change !== undefined && wait.kind === 'start' ? 10 : 0) +
+const rankOf = ({ wait, change, turn }: JudgedReplica): number | undefined =>
+  wait &&
+  (wait.isProblem ? 0 : 100) +
+  (change !== undefined && wait.kind === 'start' ? 10 : 0) +
   kindsByRank.indexOf(wait.kind) -
-  (replica.turn === undefined ? 0 : 0.5)
+  (turn === undefined ? 0 : 0.5)
 
-function waitOf(replica: Replica, input: StatusInput): JudgedWait {
+export function judgeWait(replica: Replica, input: JudgeInput): JudgedWait | undefined {
+  if (!isLaunched(replica) || isSettled(replica, input)) return undefined
   const { unit, machine, pointer, change, condition } = replica
-  const { status, observed } = input.service
-  const about = { unit: unit.name, ...(machine !== undefined && { machine }), hash: pointer.hash }
-  const { needsUser, ...cause } = causeOf(replica, input)
-  const { kind } = cause
-  const earlier =
-    status?.observed === observed && status.phase !== 'progressing' ? status.waitsFor : undefined
+  const cause = causeOf(replica, input)
+  const { kind, needsUser } = cause
+  const earlier = reportedProblem(input.service)
   const isSame =
     earlier?.unit === unit.name && earlier.machine === machine && earlier.hash === pointer.hash
   // A container that fails again and again runs now and then. Its failure stands until it has settled.
   if (isSame && earlier.kind === 'failure' && change === undefined && condition.kind !== 'failed')
-    return { wait: earlier, isProblem: true }
-  const wait = { ...about, ...cause }
-  if (kind === 'start' || !needsUser) return { wait, isProblem: false }
+    return { ...earlier, isProblem: true }
+  const wait = waitFor(replica, cause)
+  if (kind === 'start' || !needsUser) return { ...wait, isProblem: false }
   // The time starts again after a client's request, because the agent may not have seen the request yet.
-  const fact = `${kind} ${unit.name} ${machine} ${pointer.hash} ${observed}`
+  const fact = `${kind} ${machine} ${pointer.hash} ${input.service.observed}`
   const isProblem =
     (isSame && earlier.kind === kind) || input.watch.hasLasted(fact, problemMs[kind])
-  return { wait, isProblem }
+  return { ...wait, isProblem }
 }
 
-function causeOf(
-  replica: Replica,
-  { dependencyWaitOf }: StatusInput,
-): DependencyWait & { readonly kind: Exclude<Wait['kind'], 'stop' | 'rollout'> } {
-  const { condition, change } = replica
+type Cause = DependencyWait & { readonly kind: Exclude<Wait['kind'], 'stop' | 'rollout'> }
+
+function waitFor({ unit, machine, pointer }: Replica, { needsUser: _needsUser, ...cause }: Cause): Wait {
+  return { unit: unit.name, ...(machine !== undefined && { machine }), hash: pointer.hash, ...cause }
+}
+
+function causeOf(replica: Replica, { dependencyWaitOf }: Pick<JudgeInput, 'dependencyWaitOf'>): Cause {
+  const { condition, change, unit, rules } = replica
   if (change === undefined) {
     const failure = failureOf(replica)
     if (failure !== undefined) return { kind: 'failure', reason: failure, needsUser: true }
     if (condition.kind === 'unplaced')
       return { kind: 'machine', reason: condition.reason, needsUser: true }
   }
-  const dependencyWait = dependencyWaitOf(replica)
+  const dependencyWait = (change ?? unit.hold) && dependencyWaitOf(rules, change ? 'update' : 'start')
   if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
   const own = 'reason' in condition ? condition.reason : 'it has only just started'
   if (change === undefined && condition.kind === 'starting' && condition.needsOperator)

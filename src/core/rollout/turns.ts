@@ -5,29 +5,101 @@
  * 2. A serving replica stops only while fewer than `parallelism` others are unavailable. Source: `maxUnavailable` of a
  *    Deployment in Kubernetes.
  */
+import { serveQueues } from '../../base/collections/queues.ts'
 import { defaultUpdateRule, type UpdateRule } from '../../base/units/placement-rules.ts'
+import { byInstance } from '../../base/units/services.ts'
+import type { Rows } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Turn } from '../records/schemas/unit.ts'
+import type { DependencyWaitOf } from './dependencies.ts'
 import { deploymentOf } from './history.ts'
-import { hasFinished, hasProvedItself, isLaunched, isUp, type Replica } from './replicas.ts'
+import { hasFinished, hasProvedItself, isLaunched, isServing, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import type { RolloutRules, ServiceSituation } from './types.ts'
 
 /** A container that exits at once is reported as running for a moment. So a state counts only after this time. */
 export const steadyMs = 1000
 
-export const isReadyFor = ({ unit, condition }: Replica, ms: number, watch: Stopwatch): boolean =>
-  condition.kind === 'ready' && watch.hasLasted(`ready ${unit.name} ${condition.run}`, ms)
+/** What one replica is judged from. It has nothing about the service's other replicas. */
+export interface JudgeInput {
+  readonly service: ServiceSituation
+  readonly dependencyWaitOf: DependencyWaitOf
+  /** The stopwatch of the replica's unit. */
+  readonly watch: Stopwatch
+}
+
+interface TurnState {
+  /** The replica has a `turn`, and its new container has not proved itself yet. */
+  readonly isOnTrial: boolean
+  readonly holdsTurn: boolean
+  /** Undefined if the replica is up to date. */
+  readonly claim: Claim | undefined
+}
+export type TimedReplica = Replica & TurnState
+
+/** All that `turnGiver` knows about an outdated replica. So if it lets one wait, all later ones with an equal claim wait too. */
+interface Claim {
+  readonly rank: number
+  readonly change: NonNullable<Replica['change']>
+  readonly revision: string
+  readonly update: UpdateRule | undefined
+  readonly isLaunched: boolean
+  readonly isServing: boolean
+  readonly isUp: boolean
+  readonly hasFinished: boolean
+  readonly holdsTurn: boolean
+  readonly isStandIn: boolean
+  readonly waitsForDependency: boolean
+  /** It cannot wait, because the engine recreates a network only when no container uses it. */
+  readonly changesNetwork: boolean
+  /** Its group may have no machine for as long as the group's units have different placement rules. */
+  readonly regroups: boolean
+}
+
+export function judgeTurn(replica: Replica, input: JudgeInput): TurnState {
+  const { turn } = replica
+  return {
+    isOnTrial: turn !== undefined && !hasPassed(replica, turn, input.watch),
+    holdsTurn: holdsTurn(replica, input.watch),
+    claim: claimOf(replica, input),
+  }
+}
+
+function claimOf(replica: Replica, { service, dependencyWaitOf, watch }: JudgeInput): Claim | undefined {
+  const { unit, pointer, wanted, change, rules, condition } = replica
+  if (change === undefined) return undefined
+  const old = service.rulesOf(unit.name, pointer.revision)
+  return {
+    rank: rankOf(replica),
+    change,
+    revision: wanted.revision,
+    update: rules.update,
+    isLaunched: isLaunched(replica),
+    isServing: isServing(replica),
+    isUp: isUp(replica),
+    hasFinished: hasFinished(replica),
+    holdsTurn: holdsTurn(replica, watch),
+    isStandIn: replica.isSurplus,
+    waitsForDependency: dependencyWaitOf(rules, 'update') !== undefined,
+    changesNetwork: Object.entries(rules.networks).some(
+      ([name, settings]) => (old.networks[name] ?? settings) !== settings,
+    ),
+    regroups: condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement,
+  }
+}
+
+export const isReadyFor = ({ condition }: Replica, ms: number, watch: Stopwatch): boolean =>
+  condition.kind === 'ready' && watch.hasLasted(`ready ${condition.run}`, ms)
 
 /** Whether the replica's new container has proved itself, so that its `turn` can be deleted. */
-export const hasPassed = (replica: Replica, { delayMs }: Turn, watch: Stopwatch): boolean =>
+const hasPassed = (replica: Replica, { delayMs }: Turn, watch: Stopwatch): boolean =>
   isReadyFor(replica, delayMs, watch) ||
   (hasFinished(replica) && replica.condition.kind === 'completed')
 
 /** Whether the replica keeps the next one from getting its turn. */
 function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
   const { turn, rules, change, isDisplaced } = replica
-  if (turn === undefined || hasFinished(replica)) return false
+  if (turn === undefined || !isLaunched(replica) || hasFinished(replica)) return false
   // With start-first, the agent has waited for the delay before it reports the new container as ready.
   const hasWaited = change !== undefined || (rules.update?.startsFirst === true && !isDisplaced)
   return !isReadyFor(replica, hasWaited || skipsDelay(replica) ? 0 : turn.delayMs, watch)
@@ -44,21 +116,29 @@ const skipsDelay = ({ turn, condition, restartedMs }: Replica): boolean =>
  * The replicas that speak against a revision for which others wait, although no turn of theirs is under way: they have
  * failed since their turn, or were stopped in it before any replica had proved that revision. Each counts as a turn.
  */
-export function findSetbacks(
-  replicas: readonly Replica[],
-  { status }: ServiceSituation,
-): readonly Replica[] {
-  const awaited = new Set<string>()
-  for (const { change, wanted } of replicas)
-    if (change === 'file' && wanted.revision !== status?.stable) awaited.add(wanted.revision)
-  if (awaited.size === 0) return []
-  const updated = replicas.filter(
-    ({ change, pointer }) => change !== 'file' && awaited.has(pointer.revision),
-  )
-  const isProven = updated.some(hasProvedItself)
-  return updated.filter((each) =>
-    isLaunched(each) ? isFailing(each) : each.turn?.mustRun === true && !isProven,
-  )
+export function findSetbacks(replicas: Rows<Replica>, { status }: ServiceSituation): readonly Replica[] {
+  const awaited = new Set(replicas.groupedBy(awaitedRevision).keys())
+  if (status?.stable !== undefined) awaited.delete(status.stable)
+  const isProven = !awaited.isDisjointFrom(replicas.groupedBy(provenRevision))
+  return [...awaited]
+    .toSorted()
+    .flatMap((revision) => replicas.groupedBy(doubtedRevision).get(revision) ?? [])
+    .filter((each) => isLaunched(each) || !isProven)
+}
+
+const awaitedRevision = ({ change, wanted }: Replica): string | undefined =>
+  change === 'file' ? wanted.revision : undefined
+
+const revisionAwaitedInTurn = (replica: Replica): string | undefined =>
+  replica.rules.update && awaitedRevision(replica)
+
+const provenRevision = (replica: Replica): string | undefined =>
+  hasProvedItself(replica) ? replica.pointer.revision : undefined
+
+function doubtedRevision(replica: Replica): string | undefined {
+  const { change, turn, pointer } = replica
+  const isSetback = isLaunched(replica) ? turn === undefined && isFailing(replica) : turn?.mustRun
+  return change !== 'file' && isSetback ? pointer.revision : undefined
 }
 
 /**
@@ -66,13 +146,12 @@ export function findSetbacks(
  * that revision, even if the failed unit is removed.
  */
 export function standingFailure(
-  replicas: readonly Replica[],
+  replicas: Rows<Replica>,
   failed: ServiceStatus['failed'],
 ): ServiceStatus['failed'] {
   if (failed === undefined) return undefined
-  const own = replicas.filter(({ wanted }) => wanted.revision === failed.revision)
-  const isAwaited = own.some(({ change, rules }) => change === 'file' && rules.update !== undefined)
-  return isAwaited && !own.some(hasProvedItself) ? failed : undefined
+  const isAwaited = replicas.groupedBy(revisionAwaitedInTurn).has(failed.revision)
+  return isAwaited && !replicas.groupedBy(provenRevision).has(failed.revision) ? failed : undefined
 }
 
 const isFailing = ({ condition: { kind }, restartedMs }: Replica): boolean =>
@@ -82,17 +161,14 @@ const isFailing = ({ condition: { kind }, restartedMs }: Replica): boolean =>
  * Whether a replica has the file that it should have, and is not ready with it. A container that crashes again and again
  * is ready now and then, so its failure stands for as long as the status reports it.
  */
-export const isTrialOpen = (replicas: readonly Replica[], service: ServiceSituation): boolean =>
+export const isTrialOpen = (replicas: Rows<Replica>, service: ServiceSituation): boolean =>
   (service.status?.phase === 'paused' && service.status.waitsFor?.kind === 'failure') ||
-  replicas.some(
-    (each) =>
-      each.turn !== undefined &&
-      each.change !== 'file' &&
-      each.condition.kind !== 'ready' &&
-      !hasFinished(each),
-  ) ||
+  replicas.where(isUnreadyInTurn).length > 0 ||
   findSetbacks(replicas, service).length > 0 ||
   standingFailure(replicas, service.status?.failed) !== undefined
+
+const isUnreadyInTurn = (replica: Replica): boolean =>
+  replica.turn !== undefined && replica.change !== 'file' && replica.condition.kind !== 'ready' && !hasFinished(replica)
 
 /** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
 export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
@@ -112,66 +188,87 @@ function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
 
 export interface TurnInput {
   readonly service: ServiceSituation
-  readonly replicas: readonly Replica[]
+  readonly replicas: Rows<TimedReplica>
   /** The number of launched units that this step creates. They count as being in their turn. */
   readonly created: number
-  readonly waitsForDependency: (replica: Replica) => boolean
   /** Another service waits for this one to complete. */
   readonly isAwaited: () => boolean
-  readonly watch: Stopwatch
 }
 
-/** Returns the replicas whose pointers move now, each with its new `turn`. */
-export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undefined> {
-  const { service, replicas, created, watch } = input
-  const moves = new Map<Replica, Turn | undefined>()
-  const outdated = replicas.filter(({ change }) => change !== undefined)
-  if (outdated.length === 0) return moves
-  const launched = replicas.filter(isLaunched)
-  const inTurn = new Set(launched.filter((each) => holdsTurn(each, watch)))
-  const unavailable = new Set(launched.filter((each) => inTurn.has(each) || !isUp(each)))
-  const setbacks = findSetbacks(replicas, service).filter((each) => !inTurn.has(each)).length
+/** The replicas whose pointers move now, each with its new `turn`. */
+export type Moves = ReadonlyMap<TimedReplica, Turn | undefined>
+
+type Outdated = TimedReplica & { readonly claim: Claim }
+
+/** Replicas with equal claims form a queue. Only the heads are asked, and a queue whose head must wait is left alone. */
+export function chooseMoves(input: TurnInput): Moves {
+  const { replicas } = input
+  const moves = new Map<TimedReplica, Turn | undefined>()
+  const byClaim = replicas.groupedBy(claimKeyOf)
+  if (byClaim.size === 0) return moves
+  // Replicas that wait for a sibling cannot make room for it. So that sibling does not queue behind them.
+  const goFirst = new Set(replicas.groupedBy(awaitedUnits).keys().flatMap((names) => names.split(' ')))
+  const urgent = [...goFirst].flatMap((name) => replicas.of(name).filter(({ claim }) => claim))
+  const queues = [...byClaim.values(), ...urgent.map((each) => [each])] as Outdated[][]
+  const askForTurn = turnGiver(input)
+  serveQueues(queues, inTurnOrder, (replica) => {
+    if (moves.has(replica)) return true
+    const answer = askForTurn(replica.claim, goFirst.has(replica.unit.name))
+    if (answer === 'wait') return false
+    moves.set(replica, answer === 'free' ? freeTurn(replica) : turnOf(replica, answer, input))
+    return true
+  })
+  return moves
+}
+
+const claimKeyOf = ({ claim }: TimedReplica): string | undefined => claim && JSON.stringify(claim)
+
+const awaitedUnits = (replica: Replica): string | undefined =>
+  isLaunched(replica) && (replica.change ?? replica.unit.hold) !== undefined
+    ? replica.rules.startConditions.map(({ unit }) => unit).join(' ')
+    : undefined
+
+const inTurnOrder = (a: Outdated, b: Outdated): number =>
+  a.claim.rank - b.claim.rank || byInstance(a.unit.name, b.unit.name) || byInstance(a.machine ?? '', b.machine ?? '')
+
+/** Gives out the turns of one step. The function returns the rule of a claim's turn, or `free` if the move needs none. */
+function turnGiver({ service, replicas, created }: TurnInput) {
+  const launched = replicas.where(isLaunched).length
   const isOpen = isTrialOpen(replicas, service)
   const failed = standingFailure(replicas, service.status?.failed)?.revision
   const isDeployedWhileStopped =
     service.status?.phase === 'stopped' && service.status.finished !== deploymentOf(service.record)
-  const mayRegroup = !replicas.some(({ change, turn }) => change !== 'file' && turn?.mustRun)
-  // Replicas that wait for a sibling cannot make room for it.
-  const goFirst = new Set(
-    launched.flatMap(({ change, unit, rules }) =>
-      (change ?? unit.hold) === undefined ? [] : rules.startConditions.map((each) => each.unit),
-    ),
-  )
-  for (const replica of outdated.toSorted((a, b) => rankOf(a) - rankOf(b))) {
-    const rule = ruleOf(replica, service, launched.length)
-    const isRisky = isOpen && rule !== undefined && replica.change === 'file'
-    const isIdle = (!isLaunched(replica) || hasFinished(replica)) && !isRisky
-    if (!isLaunched(replica)) {
+  // Otherwise the update has begun on a group that served, which has then lost its machine for another reason.
+  const mayRegroup = replicas.where(replacesServing).length === 0
+  let inTurn = replicas.where(isInTurn).length + findSetbacks(replicas, service).length + created
+  let unavailable = replicas.where(isUnavailable).length + created
+  return (claim: Claim, goesFirst: boolean): UpdateRule | 'free' | 'wait' => {
+    const { change, waitsForDependency } = claim
+    const rule = ruleOf(claim, service, launched)
+    const isRisky = isOpen && rule !== undefined && change === 'file'
+    const isIdle = (!claim.isLaunched || claim.hasFinished) && !isRisky
+    if (!claim.isLaunched) {
       // A stop does not end the wait for a dependency's update.
-      const waits =
-        replica.change === 'file' && !isDeployedWhileStopped && input.waitsForDependency(replica)
-      if (isIdle && !waits) moves.set(replica, freeTurn(replica))
-      continue
+      const waits = change === 'file' && !isDeployedWhileStopped && waitsForDependency
+      return isIdle && !waits ? 'free' : 'wait'
     }
-    const isForced = cannotWait(replica, service, mayRegroup)
-    if (!isForced && (replica.isStandIn === true || input.waitsForDependency(replica))) continue
-    const isServing = replica.servesOn !== undefined
-    if (rule === undefined || isIdle || (replica.change === 'restart' && !isServing)) {
-      moves.set(replica, freeTurn(replica))
-      continue
-    }
-    const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism
-    const hasRoom =
-      goFirst.has(replica.unit.name) ||
-      (inTurn.size + setbacks + created < rule.parallelism && mayStop)
-    const isBarred = replica.change === 'file' && replica.wanted.revision === failed
-    if (!isForced && !inTurn.has(replica) && (!hasRoom || isBarred)) continue
-    moves.set(replica, turnOf(replica, rule, input))
-    inTurn.add(replica)
-    unavailable.add(replica)
+    const isForced = claim.changesNetwork || (mayRegroup && claim.regroups)
+    if (!isForced && (claim.isStandIn || waitsForDependency)) return 'wait'
+    if (rule === undefined || isIdle || (change === 'restart' && !claim.isServing)) return 'free'
+    if (claim.holdsTurn) return rule
+    const mayStop = !claim.isServing || rule.startsFirst || unavailable < rule.parallelism
+    const hasRoom = goesFirst || (inTurn < rule.parallelism && mayStop)
+    const isBarred = change === 'file' && claim.revision === failed
+    if (!isForced && (!hasRoom || isBarred)) return 'wait'
+    inTurn += 1
+    if (claim.isUp) unavailable += 1
+    return rule
   }
-  return moves
 }
+
+const isInTurn = (replica: TimedReplica): boolean => replica.holdsTurn
+const isUnavailable = (replica: TimedReplica): boolean => replica.holdsTurn || (isLaunched(replica) && !isUp(replica))
+const replacesServing = ({ change, turn }: Replica): boolean => change !== 'file' && turn?.mustRun === true
 
 /**
  * Replicas in their turn keep it, and those that do not serve cost nothing. A replica without a working machine comes
@@ -186,7 +283,7 @@ function rankOf({ turn, condition, servesOn }: Replica): number {
 
 /** The rule for the replica's change. Undefined means all replicas at once. */
 function ruleOf(
-  { change, rules: { update } }: Replica,
+  { change, update }: Claim,
   { record }: ServiceSituation,
   count: number,
 ): UpdateRule | undefined {
@@ -201,48 +298,22 @@ function ruleOf(
   return count > 1 ? { ...(update ?? defaultUpdateRule), parallelism: 1 } : update
 }
 
-/**
- * Whether the new file can run only after other units have theirs. The engine recreates a network only when no container
- * uses it. And a group may have no machine for as long as its units have different placement rules. `mayRegroup`
- * is false if the update has begun on a group that served, which has then lost its machine for another reason.
- */
-function cannotWait(replica: Replica, service: ServiceSituation, mayRegroup: boolean): boolean {
-  const { unit, pointer, rules, condition } = replica
-  const old = service.rulesOf(unit.name, pointer.revision)
-  return (
-    changesNetwork(replica, service) ||
-    (mayRegroup && condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement)
-  )
-}
-
-export function changesNetwork(
-  { unit, pointer, rules }: Replica,
-  service: ServiceSituation,
-): boolean {
-  const old = service.rulesOf(unit.name, pointer.revision).networks
-  return Object.entries(rules.networks).some(
-    ([name, settings]) => (old[name] ?? settings) !== settings,
-  )
-}
+const provenHash = ({ pointer, condition, isOnTrial }: TimedReplica): string | undefined =>
+  condition.kind === 'ready' && !isOnTrial ? pointer.hash : undefined
 
 function turnOf(
   { turn, pointer, wanted, servesOn, change, rules, mayMove }: Replica,
   { delayMs, monitorMs, hasDefaultTimes, startsFirst }: UpdateRule,
-  { replicas, isAwaited, watch }: TurnInput,
+  { replicas, isAwaited }: TurnInput,
 ): Turn {
   const isLongRunning =
-    (change === 'file' || (change === 'secret' && replicas.length > 1)) &&
+    (change === 'file' || (change === 'secret' && replicas.all.length > 1)) &&
     (turn?.mustRun ?? servesOn !== undefined) &&
     rules.task === undefined &&
     !isAwaited()
   const from = turn?.from ?? pointer.revision
   const hasNewSecret = change === 'secret' || (change === 'restart' && turn?.hasNewSecret === true)
-  const isProven = replicas.some(
-    (each) =>
-      each.pointer.hash === wanted.hash &&
-      each.condition.kind === 'ready' &&
-      (each.turn === undefined || hasPassed(each, each.turn, watch)),
-  )
+  const isProven = replicas.groupedBy(provenHash).has(wanted.hash)
   return {
     from,
     delayMs,

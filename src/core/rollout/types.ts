@@ -38,6 +38,8 @@ export interface UnitSituation {
   readonly name: string
   /** Undefined for a deleted unit that still has copies. */
   readonly record: StoredUnit | undefined
+  /** The store revision of `record`, which guards a write of the unit. */
+  readonly modRevision?: number | undefined
   readonly copies: readonly Copy[]
   /** The lost machines on which the unit is still placed. */
   readonly lostMachines: readonly string[]
@@ -52,8 +54,9 @@ export interface ServiceSituation {
   /** The store revision of `record`, or 0. */
   readonly observed: number
   readonly status: ServiceStatus | undefined
-  /** Sorted by instance. Without the template, and without instances of jobs. */
-  readonly units: readonly UnitSituation[]
+  readonly unitNames: () => Iterable<string>
+  /** Undefined if nothing is left of the unit, for the template, and for an instance of a job. */
+  readonly unitOf: (name: string) => UnitSituation | undefined
   readonly rulesOf: (unit: string, revision: string) => RolloutRules
   /** Undefined if the secret does not exist, or has never asked for a restart. */
   readonly restartVersionOf: (secret: string) => number | undefined

@@ -1,7 +1,6 @@
 /** The units that use a secret, and what a new value does to them. */
-import { runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { serviceOf } from '../../base/units/services.ts'
-import { ignoresSecrets, isLaunched, replicasOf } from '../../core/rollout/replicas.ts'
+import { ignoresSecrets, isLaunched, isServing, replicasOfUnit } from '../../core/rollout/replicas.ts'
 import type { ClusterRecords } from './cluster-records.ts'
 import { unitFileOf } from './unit-files.ts'
 
@@ -21,7 +20,7 @@ export function secretConsumersOf(records: ClusterRecords, secret: string): Secr
     return secrets.includes(secret) && job === undefined && !isOneOff
   })
   const placements = Map.groupBy(records.placements, ({ value }) => value.unit)
-  return [...Map.groupBy(consumers, ({ name }) => serviceOf(name))].flatMap(([name, own]) => {
+  return [...Map.groupBy(consumers, ({ name }) => serviceOf(name))].flatMap(([, own]) => {
     const units = own.map(({ next: _next, ...record }) => ({
       name: record.name,
       record,
@@ -34,19 +33,17 @@ export function secretConsumersOf(records: ClusterRecords, secret: string): Secr
     }))
     const rulesOf = (unit: string) =>
       unitFileOf(records.units.get(unit) as (typeof own)[number]).rollout
-    const situation = { name, units, rulesOf, record: undefined, status: undefined, observed: 0 }
-    const replicas = runWithoutYielding(
-      replicasOf({ ...situation, restartVersionOf: () => undefined }),
-    )
-    const isServing = replicas.some(({ servesOn }) => servesOn !== undefined)
+    const service = { rulesOf, record: undefined, restartVersionOf: () => undefined }
+    const replicas = units.flatMap((unit) => replicasOfUnit(service, unit))
+    const summary = { hasSeveral: replicas.length > 1, isServing: replicas.some(isServing) }
     return [...Map.groupBy(replicas.filter(isLaunched), ({ unit }) => unit.name)].map(
       ([unit, copies]) => ({
         name: unit,
-        isServing: copies.some(({ servesOn }) => servesOn !== undefined),
+        isServing: copies.some(isServing),
         hasRun: copies.some(
           (each) => each.condition.kind === 'ready' || each.unit.ended?.exit.isFailure === true,
         ),
-        restarts: !copies.some((each) => ignoresSecrets(each, replicas.length, isServing)),
+        restarts: !copies.some((each) => ignoresSecrets(each, summary)),
       }),
     )
   })

@@ -196,6 +196,13 @@ volumes: {one: , two: }`
   },
 )
 
+t.test('a unit file has the times of an update only if the Compose file sets one', async (t) => {
+  const fileWith = (keys: string) => composeWeb(`deploy: {update_config: {${keys}}}`).unitFile()
+  t.notMatch(fileWith('parallelism: 2'), /UpdateDelay|UpdateMonitor/)
+  t.match(fileWith('monitor: 5s'), 'UpdateDelay=5000ms')
+  t.match(fileWith('delay: 9s'), 'UpdateDelay=9000ms\nUpdateMonitor=5000ms')
+})
+
 t.test('start-first is used where two containers can run side by side', async (t) => {
   const keys = 'ports: ["80:80"], deploy: {update_config: {order: start-first}}'
   t.match(composeWeb(keys).unitFile(), 'UpdateOrder=start-first')

@@ -1,10 +1,10 @@
 /**
- * One project for the cases in `testdata`. Replica N is on the machine mN, and a global service is on m1 to m3. Agents
+ * One project for the cases in `testdata`. Replica N is on the machine mN, and the global service `agent` is on m1 to m3. Agents
  * report only what a command says.
  *
  * | command | effect |
  * |---|---|
- * | `file NAME [parallelism=N] [start-first] [rollback] [default-times] [global] [after=SERVICE:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
+ * | `file NAME [parallelism=N] [start-first] [rollback] [default-times] [global] [after=SERVICE[@N]:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
  * | `deploy SERVICE=FILE[*REPLICAS]… [canary=N]` | changes and starts services together |
  * | `start`, `restart`, `stop`, `remove SERVICE…` | a client's request |
  * | `ready`, `unchecked`, `recovered`, `crash`, `fail`, `disk-error`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
@@ -21,10 +21,9 @@ import type { CountedService, ServiceStatus } from '../../../src/core/records/sc
 import type { StoredUnit, UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { mayRun } from '../../../src/core/rollout/condition.ts'
 import { Dependencies } from '../../../src/core/rollout/dependencies.ts'
-import { nextStep } from '../../../src/core/rollout/next-step.ts'
-import { replicasOf } from '../../../src/core/rollout/replicas.ts'
+import { nextStep, type Step } from '../../../src/core/rollout/next-step.ts'
+import { RolloutMemory } from '../../../src/core/rollout/memory.ts'
 import type {
-  Observations,
   RolloutRules,
   ServiceSituation,
   UnitSituation,
@@ -66,7 +65,7 @@ function rulesFrom(words: readonly string[]): RolloutRules {
   return {
     update: parallelism === undefined ? undefined : update,
     startConditions: dependency
-      ? [{ unit: `${dependency}@.service`, kind: kind as StartCondition['kind'] }]
+      ? [{ unit: `${dependency}${/@|^agent$/.test(dependency) ? '' : '@'}.service`, kind: kind as StartCondition['kind'] }]
       : [],
     isOrderedAcrossMachines: true,
     isGlobal: words.includes('global'),
@@ -78,13 +77,17 @@ function rulesFrom(words: readonly string[]): RolloutRules {
 }
 
 export class World {
+  /** Every step so far. */
+  readonly steps: Step[] = []
+  /** Each step reads and judges all units, as if all had changed. */
+  visitsAll = false
   readonly #files = new Map<string, RolloutRules>()
   readonly #services = new Map<string, { record: CountedService; observed: number }>()
   readonly #statuses = new Map<string, ServiceStatus>()
   readonly #units = new Map<string, StoredUnit>()
   /** By unit, then by machine. */
   readonly #states = new Map<string, Map<string, UnitStateRecord>>()
-  readonly #observations = new Map<string, Observations>()
+  readonly #memories = new Map<string, RolloutMemory>()
   readonly #machines = new Map<string, string>()
   readonly #printed = new Map<string, string>()
   #secretVersion: number | undefined
@@ -98,12 +101,13 @@ export class World {
     else if (command === 'deploy') this.#deploy(words)
     else if (command === 'wait') this.#nowMs += Number(words[0]) * 1000
     else if (['lose', 'off', 'back'].includes(command))
-      for (const each of words) this.#machines.set(each, command)
+      for (const each of words) this.#setMachine(each, command)
     else if (command.startsWith('unit-')) this.#requestUnit(command, `${words[0]}.service`)
     else if (command === 'secret') {
       this.#counter += 1
       this.#secretVersion = this.#counter
-    } else if (command === 'elect') this.#observations.clear()
+      for (const { set } of this.#memories.values()) set.markAllChanged()
+    } else if (command === 'elect') this.#memories.clear()
     else if (command in reports)
       for (const each of words) this.#report(command as keyof typeof reports, each)
     else for (const each of words) this.#request(command, each)
@@ -114,6 +118,25 @@ export class World {
       isDone = before === JSON.stringify([[...this.#units], [...this.#statuses]])
     }
     return [...lines, ...this.#statusLines()]
+  }
+
+  memoryOf(service: string): RolloutMemory {
+    const memory = this.#memories.get(service) ?? new RolloutMemory()
+    this.#memories.set(service, memory)
+    return memory
+  }
+
+  has(name: string): boolean {
+    return this.#services.has(name) || this.#units.has(name)
+  }
+
+  #markChanged(unit: string): void {
+    this.memoryOf(serviceOf(unit)).set.markChanged(unit)
+  }
+
+  #setMachine(machine: string, state: string): void {
+    this.#machines.set(machine, state)
+    for (const unit of this.#unitNames()) if (machinesOf(unit).includes(machine)) this.#markChanged(unit)
   }
 
   #deploy(words: readonly string[]): void {
@@ -152,6 +175,7 @@ export class World {
   #requestUnit(command: string, name: string): void {
     const desired = command === 'unit-stop' ? 'loaded' : 'launched'
     this.#units.set(name, { ...assertPresent(this.#units.get(name), name), desired })
+    this.#markChanged(name)
   }
 
   #put(record: CountedService): void {
@@ -169,6 +193,7 @@ export class World {
       const record = this.#units.get(unit)
       const states = this.#states.get(unit) ?? new Map<string, UnitStateRecord>()
       this.#states.set(unit, states)
+      this.#markChanged(unit)
       for (const machine of only === undefined ? machinesOf(unit) : [only]) {
         this.#counter += 1
         states.set(machine, {
@@ -195,6 +220,8 @@ export class World {
 
   #unitNames = (): string[] =>
     [...new Set([...this.#units.keys(), ...this.#states.keys()])].toSorted(byInstance)
+
+  #unitsOf = (service: string): string[] => this.#unitNames().filter((unit) => serviceOf(unit) === service)
 
   #unitSituation(name: string): UnitSituation {
     const record = this.#units.get(name)
@@ -225,43 +252,49 @@ export class World {
       record,
       observed,
       status: this.#statuses.get(name),
-      units: this.#unitNames().flatMap((unit) =>
-        serviceOf(unit) === name ? this.#unitSituation(unit) : [],
-      ),
-      rulesOf: (_unit, revision) => this.#rules(revision),
+      unitNames: () => this.#unitsOf(name),
+      unitOf: (unit) => this.#units.has(unit) || this.#states.has(unit) ? this.#unitSituation(unit) : undefined,
+      rulesOf: (unit, revision) => {
+        const rules = this.#rules(revision)
+        return { ...rules, startConditions: rules.startConditions.filter((each) => each.unit !== unit) }
+      },
       restartVersionOf: () => this.#secretVersion,
     }
   }
 
   #step(name: string): readonly string[] {
-    const replicasOfService = (each: string) =>
-      runWithoutYielding(replicasOf(this.#situation(each)))
+    if (this.visitsAll) for (const { set } of this.#memories.values()) set.markAllChanged()
+    const replicasOfService = (each: string) => {
+      const { set } = this.memoryOf(each)
+      if (each !== name) runWithoutYielding(set.update(this.#situation(each)))
+      return set.replicas
+    }
     const siblings = () =>
       Array.from(this.#services.values(), ({ record }) => ({
         name: record.name,
         startConditions: this.#rules(record.target.revision).startConditions,
         isStopping:
           record.desired !== 'launched' &&
-          this.#situation(record.name).units.some(({ copies }) => copies.some(mayRun)),
+          this.#unitsOf(record.name).some((unit) => this.#unitSituation(unit).copies.some(mayRun)),
       }))
     const step = runWithoutYielding(
       nextStep({
         service: this.#situation(name),
-        replicas: replicasOfService(name),
+        memory: this.memoryOf(name),
         siblings,
         dependencies: new Dependencies(replicasOfService),
-        observations: this.#observations.get(name) ?? new Map(),
         nowMs: this.#nowMs,
         wallMs: 0,
       }),
     )
-    this.#observations.set(name, step.observations)
+    this.steps.push(step)
     if (step.status !== undefined) this.#statuses.set(name, step.status)
     else for (const records of [this.#statuses, this.#services]) records.delete(name)
     const lines = step.writes.flatMap(({ name: unit, record }) => {
       const changes = describeChanges(this.#units.get(unit), record)
       if (record === undefined) this.#units.delete(unit)
       else this.#units.set(unit, record)
+      this.#markChanged(unit)
       return changes.length === 0 ? [] : `${short(unit)}: ${changes.join(', ')}`
     })
     const failure =

@@ -4,7 +4,7 @@ import { pointerOn } from '../../../base/units/services.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { RevisionRecord, ServiceStatus } from '../../../core/records/schemas/service.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import type { ServiceSituation } from '../../../core/rollout/types.ts'
+import type { ServiceSituation, UnitSituation } from '../../../core/rollout/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { pinnableImageIn } from '../../cluster-state/unit-files.ts'
 
@@ -19,7 +19,8 @@ const hasWorked = (state: UnitStateRecord): boolean =>
  */
 export function withFirstImages(
   model: Pick<ClusterModel, 'revisions'>,
-  { name: service, units }: ServiceSituation,
+  service: string,
+  units: readonly UnitSituation[],
 ): readonly Stored<RevisionRecord>[] {
   const reports = new Map<string, { readonly digest: string; readonly id: string }>()
   for (const { record, copies } of units) {

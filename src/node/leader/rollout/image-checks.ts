@@ -2,12 +2,14 @@
  * Asks registries which architectures the images of units support, and adds the answers to the units' records. It does
  * nothing while all machines have one architecture. See `docs/decisions/placement.md`.
  */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { describeError } from '../../../base/errors.ts'
 import { type Architecture, architectures } from '../../../base/machines/architecture.ts'
 import { digestName } from '../../../base/units/image-digests.ts'
+import type { Rows } from '../../../base/units/unit-table.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import type { UnitWrite } from '../../../core/rollout/next-step.ts'
-import type { ServiceSituation } from '../../../core/rollout/types.ts'
+import type { Step, UnitWrite } from '../../../core/rollout/next-step.ts'
+import type { UnitSituation } from '../../../core/rollout/types.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import { ArchitectureMix } from '../../cluster-state/architecture-mix.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
@@ -26,6 +28,7 @@ export type ImageCheckContext = ControllerContext & Pick<Containers, 'resolveIma
 export class ImageChecks {
   readonly #context: ImageCheckContext
   readonly #model: ClusterModel
+  /** Asks for a step that visits all units. */
   readonly #requestStep: (service: string) => void
   /** Both are keyed by image. */
   readonly #answers = new Map<string, readonly Architecture[]>()
@@ -55,22 +58,18 @@ export class ImageChecks {
   }
 
   /**
-   * Returns the writes of a step, with the answers that the service's units lack. Returns undefined if the step must wait:
+   * Returns the writes of a step, with the answers that the visited units lack. Returns undefined if the step must wait:
    * a unit gets another revision only together with its answer, so that it can move in its turn.
    */
   addTo(
-    { name: service, units }: ServiceSituation,
-    stepWrites: readonly UnitWrite[],
+    service: string,
+    units: Rows<UnitSituation>,
+    { writes: stepWrites, visited }: Step,
   ): readonly UnitWrite[] | undefined {
     if (!this.areNeeded) return stepWrites
     const writes = new Map(stepWrites.map((each) => [each.name, each]))
-    const stored = new Map(units.map(({ name, record }) => [name, record]))
-    const answered = new Map(
-      units.flatMap(({ name }) => {
-        const unit = this.#model.units.get(name)?.value
-        return unit?.imageArchitectures ? [[keyOf(unit), unit.imageArchitectures]] : []
-      }),
-    )
+    const stored = new Map(visited.map(({ name, record }) => [name, record]))
+    const answered = units.groupedBy(answeredKeyOf)
     for (const name of new Set([...stored.keys(), ...writes.keys()])) {
       const before = stored.get(name)
       const write = writes.get(name) ?? { name, record: before, forgetsCrashes: false }
@@ -79,7 +78,8 @@ export class ImageChecks {
       const unit = file === undefined ? undefined : { ...write.record, file }
       if (unit === undefined || !needsImageCheck(unit)) continue
       const images = imagesOf(unit).map((each) => (each === image?.name ? digestName(image) : each))
-      const imageArchitectures = answered.get(keyOf(unit)) ?? this.commonArchitectures(images)
+      const known = answered.get(keyOf(unit))?.at(-1)?.record?.imageArchitectures
+      const imageArchitectures = known ?? this.commonArchitectures(images)
       if (imageArchitectures) {
         writes.set(name, { ...write, record: { ...unit, imageArchitectures } })
         continue
@@ -121,3 +121,6 @@ const imagesOf = (unit: UnitRecord): readonly string[] => unitFileOf(unit).image
 
 /** The instances of one revision differ if the name of an image contains `%i`. */
 const keyOf = (unit: UnitRecord): string => [unit.revision, ...imagesOf(unit)].join()
+
+const answeredKeyOf = memoize(({ record }: UnitSituation): string | undefined =>
+  record?.imageArchitectures && record.file !== undefined ? keyOf({ ...record, file: record.file }) : undefined)

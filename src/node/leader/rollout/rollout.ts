@@ -6,27 +6,34 @@ import { Pairs } from '../../../base/collections/pairs.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
 import { serviceOf } from '../../../base/units/services.ts'
+import { fewRows, type Rows } from '../../../base/units/unit-table.ts'
 import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
 import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { Dependencies } from '../../../core/rollout/dependencies.ts'
+import { RolloutMemory } from '../../../core/rollout/memory.ts'
 import { nextStep, type Step, type UpdateFailure } from '../../../core/rollout/next-step.ts'
-import { type Replica, replicasOf } from '../../../core/rollout/replicas.ts'
-import type { Observations } from '../../../core/rollout/types.ts'
+import type { Replica } from '../../../core/rollout/replicas.ts'
+import type { ServiceSituation } from '../../../core/rollout/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
 import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
 import { type ImageCheckContext, ImageChecks } from './image-checks.ts'
-import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
+import { readSiblings, readSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import type { Service } from '../../../core/records/schemas/service.ts'
 
 const retryMs = 1000
+
+const comparer =
+  (before: unknown, after: unknown) =>
+  (field: keyof MachineRecord | keyof VolumeRecord | keyof SecretRecord): boolean =>
+    Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
 
 export class RolloutController {
   readonly imageChecks: ImageChecks
@@ -38,7 +45,8 @@ export class RolloutController {
   #dirty = new Set<string>()
   /** Pairs each service with the services that its last step has looked at. */
   readonly #readers = new Pairs()
-  readonly #observations = new Map<string, Observations>()
+  /** By service. A small service has none while it is at rest. */
+  readonly #memories = new Map<string, RolloutMemory>()
   /** By service: the monotonic time of its next step, unless a record changes earlier. */
   readonly #wakeAtMs = new Map<string, number>()
   /** By service: the last failure that was handled, so that a refused rollback is reported once. */
@@ -48,7 +56,7 @@ export class RolloutController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
-    this.imageChecks = new ImageChecks(context, model, (service) => this.#request(service))
+    this.imageChecks = new ImageChecks(context, model, (service) => this.#requestFullStep(service))
     this.#runner = new Runner(context, leaderTerm, {
       pass: () => this.#run(),
       retry: {
@@ -61,8 +69,34 @@ export class RolloutController {
 
   start(): void {
     this.#model.onChange((...change) => {
+      this.#markUnits(...change)
       for (const service of this.#servicesOf(...change)) this.#request(service)
     })
+  }
+
+  /** Marks the units whose situations a changed record concerns. */
+  #markUnits(...[view, key, before]: Parameters<ModelListener>): void {
+    const model = this.#model
+    if (this.#memories.size === 0) return
+    const [first = '', second = first] = view.kind.partsOf(key)
+    const differs = comparer(before, view.items.get(key)?.value)
+    const mark = (unit: string) => this.#memories.get(serviceOf(unit))?.set.markChanged(unit)
+    switch (view) {
+      case model.units:
+      case model.placements:
+      case model.states:
+      case model.crashes:
+        return mark(second)
+      case model.machines:
+        if (differs('status')) for (const unit of model.unitsOn(first)) mark(unit)
+        return
+      case model.revisions:
+        return this.#memories.get(first)?.set.markAllChanged()
+      case model.volumes:
+      case model.secrets:
+        if (differs('isLocked') || differs('restartVersion'))
+          for (const { set } of this.#memories.values()) set.markAllChanged()
+    }
   }
 
   /** The services that a changed record concerns. */
@@ -70,9 +104,7 @@ export class RolloutController {
     const model = this.#model
     const [first = '', second = first] = view.kind.partsOf(key)
     const after = view.items.get(key)?.value
-    const differs = (
-      field: keyof MachineRecord | keyof VolumeRecord | keyof SecretRecord,
-    ): boolean => Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
+    const differs = comparer(before, after)
     if (view === model.settings || view === model.hosts) return []
     if (view === model.revisions) return [first]
     if (view === model.machines) {
@@ -104,6 +136,11 @@ export class RolloutController {
     if (this.#dirty.size > 0) this.#runner.wake()
   }
 
+  #requestFullStep(service: string): void {
+    this.#memories.get(service)?.set.markAllChanged()
+    this.#request(service)
+  }
+
   #markDirty(service: string): void {
     const model = this.#model
     // Instances of jobs, whose records change all the time, have no revisions.
@@ -131,45 +168,61 @@ export class RolloutController {
     this.#dirty = new Set()
     try {
       const writes: Writes[] = []
-      for (const service of services) writes.push(...(await this.#decide(service, slices)))
+      let units = 0
+      for (const service of services) {
+        const memory = this.#memories.get(service) ?? new RolloutMemory()
+        this.#memories.set(service, memory)
+        const own = await this.#decide(service, memory, slices)
+        if (own === undefined) memory.set.markAllChanged()
+        else writes.push(...own)
+        units += memory.set.units.all.length
+      }
       const computedMs = clock.monotonicMs() - startMs
       await this.#commit(writes)
-      const units = [...services].flatMap((each) => [...this.#model.unitsOf(each)]).length
+      // Each step writes a status, so a large service collects its changes for a while.
       await pauseAfterPass(clock, { units, computedMs }, signal)
     } catch (error) {
-      for (const service of services) this.#markDirty(service)
+      for (const service of services) {
+ this.#memories.get(service)?.set.markAllChanged()
+ this.#markDirty(service)
+}
       throw error
     }
     const nextMs = this.#wakeAtMs.values().reduce((a, b) => Math.min(a, b), Infinity)
     this.#runner.wakeAfter(Math.max(1, Math.ceil(nextMs - clock.monotonicMs())))
   }
 
-  async #decide(name: string, slices: TimeSlices): Promise<readonly Writes[]> {
+  /** Resolves with undefined if the step cannot be taken now. */
+  async #decide(name: string, memory: RolloutMemory, slices: TimeSlices): Promise<readonly Writes[] | undefined> {
     try {
-      const service = await slices.runToEnd(readSituation(this.#model, name))
-      const step = await slices.runToEnd(this.#stepOf(service))
-      this.#remember(name, step)
+      const service = readSituation(this.#model, name)
+      const { units } = memory.set
+      const step = await slices.runToEnd(this.#stepOf(service, memory))
+      if (step.status === undefined || (step.isAtRest && units.all.length <= fewRows)) this.#memories.delete(name)
+      if (step.wakeAtMs === undefined) this.#wakeAtMs.delete(name)
+      else this.#wakeAtMs.set(name, step.wakeAtMs)
       await this.#handleFailure(service, step.failure)
-      if (step.status === undefined && !(await this.#deleteSecrets(service))) return []
-      const writes = this.imageChecks.addTo(service, step.writes)
-      return writes ? writesOf(this.#context, this.#model, service, { ...step, writes }) : []
+      if (step.status === undefined && !(await this.#deleteSecrets(service))) return undefined
+      const writes = this.imageChecks.addTo(name, units, step)
+      return writes && writesOf(this.#context, this.#model, service, units, { ...step, writes })
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) throw error
       // A bug must not stop the other services. It must not end the process either: the next leader would hit it too.
       this.#context.log.error('cannot roll a service out', { name, cause: describeError(error) })
-      return []
+      return undefined
     }
   }
 
-  *#stepOf(service: ReadSituation): Generator<undefined, Step> {
+  *#stepOf(service: ServiceSituation, memory: RolloutMemory): Generator<undefined, Step> {
     const { clock } = this.#context
     const { name, record } = service
-    const replicas = yield* replicasOf(service)
     for (const other of [...this.#readers.secondsOf(name)]) this.#readers.set(name, other, false)
-    const replicasOfOther = (other: string): readonly Replica[] => {
-      if (other === name) return replicas
+    const replicasOfOther = (other: string): Rows<Replica> => {
+      if (other === name) return memory.set.replicas
       this.#readers.set(name, other, true)
-      return runWithoutYielding(replicasOf(runWithoutYielding(readSituation(this.#model, other))))
+      const { set } = this.#memories.get(other) ?? new RolloutMemory()
+      runWithoutYielding(set.update(readSituation(this.#model, other)))
+      return set.replicas
     }
     let found: ReturnType<typeof readSiblings> | undefined
     const siblings = () => {
@@ -180,24 +233,16 @@ export class RolloutController {
     }
     return yield* nextStep({
       service,
-      replicas,
+      memory,
       siblings,
       dependencies: new Dependencies(replicasOfOther),
-      observations: this.#observations.get(name) ?? new Map(),
       nowMs: clock.monotonicMs(),
       wallMs: clock.wallMs(),
     })
   }
 
-  #remember(name: string, { observations, wakeAtMs }: Step): void {
-    if (observations.size === 0) this.#observations.delete(name)
-    else this.#observations.set(name, observations)
-    if (wakeAtMs === undefined) this.#wakeAtMs.delete(name)
-    else this.#wakeAtMs.set(name, wakeAtMs)
-  }
-
   async #handleFailure(
-    { name, observed }: ReadSituation,
+    { name, observed }: ServiceSituation,
     failure: UpdateFailure | undefined,
   ): Promise<void> {
     if (failure === undefined) return void this.#handledFailures.delete(name)
@@ -219,7 +264,7 @@ export class RolloutController {
    * The last service of a removed project deletes the project's secrets before its own record goes, because a container
    * may restart until it is its turn to stop. Resolves with true if nothing is left to delete.
    */
-  async #deleteSecrets({ name, record, observed }: ReadSituation): Promise<boolean> {
+  async #deleteSecrets({ name, record, observed }: ServiceSituation): Promise<boolean> {
     const model = this.#model
     if (record?.kind !== 'counted') return true
     const { project } = record
@@ -260,7 +305,7 @@ export class RolloutController {
       if (!result.succeeded) for (const { service } of batch) failed.add(service)
     }
     if (!signal.aborted) await this.#model.reached(at)
-    for (const service of failed) this.#request(service)
+    for (const service of failed) this.#requestFullStep(service)
     return failed.size === 0
   }
 }

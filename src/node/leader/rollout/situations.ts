@@ -1,6 +1,6 @@
 /** Reads from the cluster's model what `core/rollout` decides from. */
-import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { byInstance, replicaNames } from '../../../base/units/services.ts'
+import type { Rows } from '../../../base/units/unit-table.ts'
 import { generationOf } from '../../../core/records/keyspace.ts'
 import type { CountedService } from '../../../core/records/schemas/service.ts'
 import { mayRun } from '../../../core/rollout/condition.ts'
@@ -14,35 +14,23 @@ import type {
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 
-/** A situation, and the store revisions of its units' records, which guard the writes. */
-export interface ReadSituation extends ServiceSituation {
-  readonly modRevisions: ReadonlyMap<string, number>
-}
-
-export function* readSituation(
-  model: ClusterModel,
-  name: string,
-): Generator<undefined, ReadSituation> {
+export function readSituation(model: ClusterModel, name: string): ServiceSituation {
   const stored = model.services.get(name)
-  const status = model.statuses.get(name)?.value
-  const units: UnitSituation[] = []
-  const modRevisions = new Map<string, number>()
-  // The files are copied now, because the model may change while this generator is paused.
+  // The files are copied now, because the model may change while a step is paused.
   const files = new Map(
     Array.from(model.revisionsOf(name), (id) => [id, model.revisions.get(name, id)?.value.file]),
   )
-  yield* forEachYielding([...model.unitsOf(name)].toSorted(byInstance), (unit) => {
-    const found = model.units.get(unit)
-    const isTemplate = unit === name && name.includes('@')
-    if (isTemplate || (found !== undefined && found.value.revision === undefined)) return
-    modRevisions.set(unit, found?.modRevision ?? 0)
-    units.push(unitSituationOf(model, unit))
-  })
   return {
     name,
-    status,
-    units,
-    modRevisions,
+    status: model.statuses.get(name)?.value,
+    unitNames: () => model.unitsOf(name),
+    unitOf: (unit) => {
+      const record = model.units.get(unit)?.value
+      const [machine] = model.machinesOf(unit)
+      const isTemplate = unit === name && name.includes('@')
+      const counts = record === undefined ? machine !== undefined : record.revision !== undefined
+      return counts && !isTemplate ? unitSituationOf(model, unit) : undefined
+    },
     record: stored?.value,
     observed: stored?.modRevision ?? 0,
     rulesOf: (unit, id) =>
@@ -69,7 +57,7 @@ function unitSituationOf(model: ClusterModel, name: string): UnitSituation {
     const isCurrent = placement === undefined || reported?.generation === generationOf(placement)
     copies.push({ machine, placement: placement?.value, state: isCurrent ? reported : undefined })
   }
-  const record = model.units.get(name)?.value
+  const { value: record, modRevision } = model.units.get(name) ?? {}
   const isPlaced = copies.some(({ placement }) => placement !== undefined)
   const { volumes = [] } = isPlaced || record?.file === undefined ? {} : unitFileOf(record).needs
   return {
@@ -77,6 +65,7 @@ function unitSituationOf(model: ClusterModel, name: string): UnitSituation {
     lostMachines,
     copies: copies.toSorted((a, b) => byInstance(a.machine, b.machine)),
     record,
+    modRevision,
     lockedVolume: volumes.find(model.isLocked),
     crash: model.crashes.get(name)?.value,
   }
@@ -100,7 +89,7 @@ export const readSiblings = (model: ClusterModel, project: string): readonly Sib
     })
 
 /** The revisions of the service that no unit, service or project points to. */
-export function unusedRevisions(model: ClusterModel, name: string): readonly string[] {
+export function unusedRevisions(model: ClusterModel, name: string, units: Rows<UnitSituation>): readonly string[] {
   const unused = new Set(model.revisionsOf(name))
   const keep = (version: { readonly revision?: string } | undefined): void =>
     void unused.delete(version?.revision ?? '')
@@ -108,17 +97,24 @@ export function unusedRevisions(model: ClusterModel, name: string): readonly str
   if (service?.kind === 'counted') [service.target, service.canary?.other].forEach(keep)
   if (service?.kind === 'named') service.history.map(({ version }) => version).forEach(keep)
   if (service?.kind === 'named') keep(service.rollback?.to)
-  for (const unit of model.unitsOf(name)) {
-    if (unused.size === 0) return []
-    const record = model.units.get(unit)?.value
-    for (const version of [record, record?.next, ...(record?.behind ?? [])]) keep(version)
-  }
   for (const { value } of projectsOf(model, name)) {
     for (const { target, canary } of value.history.flatMap(({ services }) => services))
       [target, canary?.other].forEach(keep)
   }
+  for (const [unit] of units.groupedBy(revisionsKeyOf).values()) versionsOf(unit?.record).forEach(keep)
+  // `units` lacks the template, and may be older than the model.
+  keep(model.units.get(name)?.value)
+  for (const unit of model.unitsOf(name)) {
+    if (unused.size === 0) return []
+    versionsOf(model.units.get(unit)?.value).forEach(keep)
+  }
   return [...unused]
 }
+
+const versionsOf = (unit: UnitSituation['record']) => [unit, unit?.next, ...(unit?.behind ?? [])]
+
+const revisionsKeyOf = ({ record }: UnitSituation): string =>
+  versionsOf(record).map((each) => each?.revision).join()
 
 /** The projects whose histories may mention the service. The names of projects and services may both contain `-`. */
 export const projectsOf = (model: ClusterModel, service: string) =>

@@ -1,14 +1,16 @@
 /** Turns the step of a service into guarded writes, and packs the writes of several services into transactions. */
 import { sameJson } from '../../../base/encoding/same-json.ts'
+import type { Rows } from '../../../base/units/unit-table.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { ServiceStatus } from '../../../core/records/schemas/service.ts'
 import type { Step } from '../../../core/rollout/next-step.ts'
+import type { ServiceSituation, UnitSituation } from '../../../core/rollout/types.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { type EventWriter, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import { withDigest, withFirstImages } from './first-images.ts'
-import { projectsOf, type ReadSituation, unusedRevisions } from './situations.ts'
+import { projectsOf, unusedRevisions } from './situations.ts'
 
 export interface Writes {
   readonly service: string
@@ -32,8 +34,9 @@ const hasRevision = (key: string, to: number): Compare => ({
 export function writesOf(
   writer: EventWriter,
   model: ClusterModel,
-  service: ReadSituation,
-  { writes, status, stopsFirst }: Step,
+  service: ServiceSituation,
+  units: Rows<UnitSituation>,
+  { writes, status, stopsFirst, visited }: Step,
 ): readonly Writes[] {
   const { name, record, observed } = service
   const serviceKey = keyspace.services.key(name)
@@ -43,12 +46,12 @@ export function writesOf(
       : [{ service: name, compare: [hasRevision(serviceKey, observed), ...compare], then }]
   const ofUnits = writes.flatMap(({ name: unit, record: next, forgetsCrashes }) =>
     guarded(
-      [hasRevision(keyspace.units.key(unit), service.modRevisions.get(unit) ?? 0)],
+      [hasRevision(keyspace.units.key(unit), units.of(unit)[0]?.modRevision ?? 0)],
       next === undefined ? remove(keyspace.units.key(unit)) : keyspace.units.put(next, unit),
       ...(forgetsCrashes ? [remove(keyspace.crashes.key(unit))] : []),
     ),
   )
-  const images = withFirstImages(model, service).flatMap((each) =>
+  const images = withFirstImages(model, name, visited).flatMap((each) =>
     guarded([unchanged(each.key, each)], keyspace.revisions.put(each.value, name, each.value.id)),
   )
   const last = statusOperations(writer, service, status && withDigest(model, service, status))
@@ -72,7 +75,7 @@ export function writesOf(
   if (all.length > 0) return all
   // A client that makes a unit point to a revision outside the history writes that revision again, which fails this guard.
   const projects = projectsOf(model, name).map((each) => unchanged(each.key, each))
-  return unusedRevisions(model, name).flatMap((id) => {
+  return unusedRevisions(model, name, units).flatMap((id) => {
     const key = keyspace.revisions.key(name, id)
     return guarded([unchanged(key, model.revisions.items.get(key)), ...projects], remove(key))
   })
@@ -80,7 +83,7 @@ export function writesOf(
 
 function statusOperations(
   writer: EventWriter,
-  { name, status: previous }: ReadSituation,
+  { name, status: previous }: ServiceSituation,
   status: ServiceStatus | undefined,
 ): Operation[] {
   if (sameJson(status, previous)) return []

@@ -1,7 +1,6 @@
 /** Which reports of machines may pin the image of a revision. */
 import t from 'tap'
 import type { RevisionRecord } from '../../../../src/core/records/schemas/service.ts'
-import type { ServiceSituation } from '../../../../src/core/rollout/types.ts'
 import { withFirstImages } from '../../../../src/node/leader/rollout/first-images.ts'
 import { runs } from '../../../support/unit-state.ts'
 
@@ -27,8 +26,7 @@ function pinned({ state, placement, revision }: Case) {
     state: { ...reported, image: 'team/app', imageDigest: 'id', ...state },
   }
   const units = [{ record: { revision: 'r', hash: 'r' }, copies: [copy] }]
-  const service = { name: 'app@.service', units } as unknown as ServiceSituation
-  return withFirstImages(model as never, service)[0]?.value.image
+  return withFirstImages(model as never, 'app@.service', units as never)[0]?.value.image
 }
 
 t.test('a working container pins its digest, in the repository of the file', async (t) => {
