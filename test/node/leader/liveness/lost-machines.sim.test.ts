@@ -3,6 +3,7 @@
  * connection attempt, which the kernel answers even if the agent is stalled.
  */
 import t from 'tap'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
@@ -11,6 +12,8 @@ import {
   startUnit,
   unitFile,
 } from '../../../sim/helpers/unit-helpers.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
+import { shapeWithOneVoter } from '../../../sim/shape.ts'
 
 t.setTimeout(240_000)
 
@@ -122,5 +125,19 @@ t.test(
     target.resume()
     await cluster.runFor(10_000)
     t.equal(await lostEvents(), eventsBeforePause)
+  },
+)
+
+t.test(
+  'a worker that loses power together with the leader is lost as soon as the leader',
+  async (t) => {
+    const shape = { ...shapeWithOneVoter(6), workers: 3 }
+    const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+    t.ok(await cluster.start())
+    await cluster.runFor(10_000)
+    cluster.machines.at(-1)!.losePower()
+    cluster.leader!.machine.losePower()
+    await cluster.runFor(2500)
+    t.equal((await eventMessages(cluster, 'machine.lost')).length, 2)
   },
 )
