@@ -16,6 +16,7 @@ import { createdNetworks } from '../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { hostPortsOf } from '../../core/units/limits/uses.ts'
 import { hasStartHooks } from '../../core/units/hooks.ts'
+import { InstanceParser, specifierOrEscape } from '../../core/units/instances.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -110,9 +111,11 @@ function forgetSharedFiles(): void {
   sharedCharacters = 0
 }
 
+const parser = new InstanceParser()
+
 /** The instances of a template have the same text. They share one result if their names cannot affect it. */
 function parseOrShare(name: string, text: string): UnitFile {
-  if (!isIndependentOfName(name, text)) return toUnitFile(parseUnit(name, text))
+  if (!isIndependentOfName(name, text)) return toUnitFile(parser.parse(name, text))
   const shared = sharedFiles.get(text)
   if (shared !== undefined) return shared
   const parsed = parseUnit(name, text)
@@ -126,12 +129,6 @@ function parseOrShare(name: string, text: string): UnitFile {
   sharedCharacters += text.length
   return file
 }
-
-/**
- * Matches escapes too, because an escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a
- * line is not an escape.
- */
-const specifierOrEscape = /%|\\(?!\n)/
 
 /**
  * Whether the unit is an instance of a service, and its file neither has a specifier nor names the unit itself or

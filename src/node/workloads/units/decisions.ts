@@ -1,4 +1,5 @@
 /** Decides how a unit's record changes and which events are written, for both Jangada's API and fleet's API. */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import {
@@ -23,6 +24,7 @@ import {
   checkUnitMayUseSecret,
   checkLimitedTokenMayUseSecret,
 } from '../../../core/trust/secret-access.ts'
+import { InstanceParser } from '../../../core/units/instances.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
 import { unitHash } from '../../../core/units/syntax/options.ts'
@@ -186,16 +188,19 @@ export const submitterOfCopy = (
 ): CallerPermissions | undefined =>
   template?.submitter !== undefined && hasContent(template, hash) ? template.submitter : undefined
 
+const newFiles = new InstanceParser({ isNew: true })
+const hashOfOptions = memoize(unitHash)
+
 /** Throws an error that lists every problem of the file. */
 export const hashOf = (name: string, source: UnitFileSource): string =>
-  unitHash(parseNewFile(name, source).options)
+  hashOfOptions(parseNewFile(name, source).options)
 
 /** Throws an error that lists every problem of the file. */
 export function parseNewFile(
   name: string,
   { text, fileName }: UnitFileSource,
 ): Extract<ParseResult, { ok: true }> {
-  const parsed = parseUnit(name, text, { file: fileName, isNew: true })
+  const parsed = newFiles.parse(name, text, fileName)
   if (!parsed.ok) throw unitFileError(name, parsed.problems)
   const line = parsed.options.find(({ section }) => section === jobSection)?.line
   if (line === undefined) return parsed
@@ -238,7 +243,7 @@ export async function checkFile(
   const parsed = parseNewFile(name, source)
   authorizeSubmit(permissions, parsed, source.fileName)
   const { spec, options } = parsed
-  const revision = unitHash(options)
+  const revision = hashOfOptions(options)
   const submitter = source.record
     ? source.record.submitter
     : await readSubmitterOfCopy(context, templateName, revision)
