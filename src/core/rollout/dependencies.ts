@@ -84,7 +84,8 @@ const servesOutdated = (replica: Replica): boolean =>
 
 type Stage = StartCondition['kind'] | 'exited'
 
-const isShortOf = (stage: Stage) => (replica: Replica) => isLaunched(replica) && !hasReached(replica, stage)
+const isShortOf = (stage: Stage) => (replica: Replica) =>
+  isLaunched(replica) && !hasReached(replica, stage)
 
 const unmetTests = {
   started: isShortOf('started'),

@@ -70,7 +70,9 @@ export class RolloutMemory {
     const asking = this.set.replicas.where(asksDependencies)
     const answersHold =
       asking.length > 0 &&
-      this.#answers.values().every((each) => each.answer === answerTo(each.question, dependencyWaitOf))
+      this.#answers
+        .values()
+        .every((each) => each.answer === answerTo(each.question, dependencyWaitOf))
     if (answersHold) return
     this.#answers.clear()
     yield* asking.map(unitNameOf)
@@ -95,7 +97,8 @@ export class RolloutMemory {
     const [{ startConditions, isOrderedAcrossMachines }, purpose] = question
     if (startConditions.length === 0) return
     const key = JSON.stringify([startConditions, isOrderedAcrossMachines, purpose])
-    if (!this.#answers.has(key)) this.#answers.set(key, { question, answer: answerTo(question, waitOf) })
+    if (!this.#answers.has(key))
+      this.#answers.set(key, { question, answer: answerTo(question, waitOf) })
   }
 }
 

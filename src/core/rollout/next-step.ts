@@ -77,7 +77,8 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
   const { record, status: previous } = service
   const { replicas } = memory
   const { units } = memory.set
-  const dependencyWaitOf: DependencyWaitOf = (rules, purpose) => dependencyWait(input, rules, purpose)
+  const dependencyWaitOf: DependencyWaitOf = (rules, purpose) =>
+    dependencyWait(input, rules, purpose)
   const watch = new Stopwatch(memory.observations, nowMs)
   const counted = record?.kind === 'counted' ? record : undefined
   const isRequested = counted !== undefined && counted.request !== previous?.applied
@@ -112,7 +113,9 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
     failure: findFailure(replicas, previous?.stable),
     stopsFirst: moves.keys().find(stopsFirst)?.unit.name,
     visited,
-    isAtRest: status.phase === 'stopped' || (status.phase === 'ready' && replicas.where(hasTurn).length === 0),
+    isAtRest:
+      status.phase === 'stopped' ||
+      (status.phase === 'ready' && replicas.where(hasTurn).length === 0),
     wakeAtMs: wakeAtMs === Infinity ? undefined : wakeAtMs,
   }
 }
@@ -207,7 +210,8 @@ function holdOf(input: StepInput, rules: RolloutRules): Hold | undefined {
   return awaited === undefined ? { message } : { awaited, message }
 }
 
-const keptUnitOf = (replica: Replica): string | undefined => isKept(replica) ? replica.unit.name : undefined
+const keptUnitOf = (replica: Replica): string | undefined =>
+  isKept(replica) ? replica.unit.name : undefined
 
 /** While a new version has not proved itself, a new replica gets the version of one that works. */
 function* createUnits(
@@ -260,7 +264,8 @@ function withTurns(
     if (moves.has(each)) return moves.get(each) ? each : []
     return !each.isOnTrial || (isMoved && each.change !== undefined) ? [] : each
   })
-  const { machines: _machines, ...turn } = moves.get(moved[0] as TimedReplica) ?? unit.turn ?? noTurn
+  const { machines: _machines, ...turn } =
+    moves.get(moved[0] as TimedReplica) ?? unit.turn ?? noTurn
   const machines = inTurn.flatMap(({ machine }) => machine ?? [])
   const isOpen = waiting.length + inTurn.length > 0
   const behind = groupByPointer(base.hash, [
@@ -344,14 +349,18 @@ const isSameUnit = (a: StoredUnit, b: StoredUnit): boolean =>
   sameJson({ ...a, file: undefined }, { ...b, file: undefined })
 
 /** As in Swarm, a single failure of a new container fails the update, unless the service has been ready with it. */
-function findFailure(replicas: Rows<Replica>, stable: string | undefined): UpdateFailure | undefined {
+function findFailure(
+  replicas: Rows<Replica>,
+  stable: string | undefined,
+): UpdateFailure | undefined {
   // A replica that the update adds has no earlier revision, but the others wait for it.
   const awaited = replicas.where(needsNewFile)[0]?.wanted.revision
   for (const replica of replicas.where(asksForRollback)) {
     const { unit, turn } = replica
     const { revision } = replica.pointer
     const isNew = turn?.from === undefined ? revision === awaited : turn.from !== revision
-    if (isNew && revision !== stable) return { unit: unit.name, revision, reason: rollbackReasonOf(replica) ?? '' }
+    if (isNew && revision !== stable)
+      return { unit: unit.name, revision, reason: rollbackReasonOf(replica) ?? '' }
   }
   return undefined
 }

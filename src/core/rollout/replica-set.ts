@@ -133,11 +133,15 @@ function chooseStandIns({ status }: ServiceSituation, all: Rows<Replica>): reado
 }
 
 const mayStandIn = (replica: Replica): boolean =>
-  replica.isSurplus && isLaunched(replica) && replica.turn?.from === undefined && !hasFinished(replica)
+  replica.isSurplus &&
+  isLaunched(replica) &&
+  replica.turn?.from === undefined &&
+  !hasFinished(replica)
 
 /** Undefined for a replica that never needs a stand-in. */
 function stateOfKept(replica: Replica): 'in-turn' | 'up' | 'down' | undefined {
-  if (replica.isSurplus || replica.rules.update === undefined || hasFinished(replica)) return undefined
+  if (replica.isSurplus || replica.rules.update === undefined || hasFinished(replica))
+    return undefined
   if (replica.turn?.from !== undefined) return 'in-turn'
   if (!isLaunched(replica)) return undefined
   return isUp(replica) ? 'up' : 'down'

@@ -88,8 +88,7 @@ export function replicasOfUnit(
   const isGlobal = rules.isGlobal && service.rulesOf(unit.name, unit.revision ?? '').isGlobal
   if (!isGlobal || placed.length === 0) return [replicaOn(undefined, placed)]
   const present = placed.map((copy) => replicaOn(copy.machine, [copy]))
-  const isUntried =
-    present.some(needsNewFile) && !present.some(hasProvedItself)
+  const isUntried = present.some(needsNewFile) && !present.some(hasProvedItself)
   // A lost machine keeps its turn until another one has proved the new revision, which may have caused the loss.
   const lost = lostMachines
     .filter((machine) => isUntried && unit.turn?.machines?.includes(machine))

@@ -6,7 +6,14 @@ import { mayRun } from './condition.ts'
 import type { DependencyWait, DependencyWaitOf } from './dependencies.ts'
 import { deploymentOf } from './history.ts'
 import { hasFinished, isLaunched, isUp, type Replica, unitNameOf } from './replicas.ts'
-import { findSetbacks, isReadyFor, type JudgeInput, standingFailure, steadyMs, type TimedReplica } from './turns.ts'
+import {
+  findSetbacks,
+  isReadyFor,
+  type JudgeInput,
+  standingFailure,
+  steadyMs,
+  type TimedReplica,
+} from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
@@ -117,10 +124,15 @@ function judge(input: StatusInput, replicas: Rows<JudgedReplica>): Judgement {
       waitsFor: { unit: service.name, hash: '', kind: 'stop', reason },
     }
   }
-  if (replicas.where(isLaunched).length === 0) return stopping(units.where(mayStillRun)[0], isChanging, 'stopped')
+  if (replicas.where(isLaunched).length === 0)
+    return stopping(units.where(mayStillRun)[0], isChanging, 'stopped')
   const first = replicas.lowest(rankOf)
   if (first?.wait === undefined)
-    return stopping(wasReady(service) ? undefined : units.where(hasLeftover)[0], isChanging, 'ready')
+    return stopping(
+      wasReady(service) ? undefined : units.where(hasLeftover)[0],
+      isChanging,
+      'ready',
+    )
   const { isProblem, ...judged } = first.wait
   // Another unit of the dependency may be the awaited one by now.
   const wait = judged.kind === 'dependency' ? waitFor(first, causeOf(first, input)) : judged
@@ -134,9 +146,7 @@ function judge(input: StatusInput, replicas: Rows<JudgedReplica>): Judgement {
 }
 
 /** The pause of an update whose only turn belongs to a unit that was stopped or removed. */
-function stoppedInTurn(
-  { replicas, service, isChanging }: StatusInput,
-): Judgement | undefined {
+function stoppedInTurn({ replicas, service, isChanging }: StatusInput): Judgement | undefined {
   if (isChanging || replicas.where(hasTurn).length > 0) return undefined
   const stopped = findSetbacks(replicas, service).find((each) => !isLaunched(each))?.unit.name
   const unit = stopped ?? standingFailure(replicas, service.status?.failed)?.unit
@@ -184,7 +194,11 @@ function isSettled(replica: Replica, { service, watch }: JudgeInput): boolean {
   const isKnown = wasReady(service) || watch.knows(settled)
   const unlessKnown = (ms: number): number => (isKnown ? 0 : ms)
   if (condition.kind === 'ready') {
-    const isSteady = isReadyFor(replica, unlessKnown(Math.max(steadyMs, turn?.monitorMs ?? 0)), watch)
+    const isSteady = isReadyFor(
+      replica,
+      unlessKnown(Math.max(steadyMs, turn?.monitorMs ?? 0)),
+      watch,
+    )
     if (replica.isDisplaced && !isKnown) return false
     // A state is deleted with its placement. Give the old machine time to report that its container still stops.
     if (!watch.hasLasted('moved', unlessKnown(steadyMs)) || !isSteady) return false
@@ -204,9 +218,9 @@ const kindsByRank = ['failure', 'machine', 'operator', 'start', 'dependency']
 const rankOf = ({ wait, change, turn }: JudgedReplica): number | undefined =>
   wait &&
   (wait.isProblem ? 0 : 100) +
-  (change !== undefined && wait.kind === 'start' ? 10 : 0) +
-  kindsByRank.indexOf(wait.kind) -
-  (turn === undefined ? 0 : 0.5)
+    (change !== undefined && wait.kind === 'start' ? 10 : 0) +
+    kindsByRank.indexOf(wait.kind) -
+    (turn === undefined ? 0 : 0.5)
 
 export function judgeWait(replica: Replica, input: JudgeInput): JudgedWait | undefined {
   if (!isLaunched(replica) || isSettled(replica, input)) return undefined
@@ -230,11 +244,22 @@ export function judgeWait(replica: Replica, input: JudgeInput): JudgedWait | und
 
 type Cause = DependencyWait & { readonly kind: Exclude<Wait['kind'], 'stop' | 'rollout'> }
 
-function waitFor({ unit, machine, pointer }: Replica, { needsUser: _needsUser, ...cause }: Cause): Wait {
-  return { unit: unit.name, ...(machine !== undefined && { machine }), hash: pointer.hash, ...cause }
+function waitFor(
+  { unit, machine, pointer }: Replica,
+  { needsUser: _needsUser, ...cause }: Cause,
+): Wait {
+  return {
+    unit: unit.name,
+    ...(machine !== undefined && { machine }),
+    hash: pointer.hash,
+    ...cause,
+  }
 }
 
-function causeOf(replica: Replica, { dependencyWaitOf }: Pick<JudgeInput, 'dependencyWaitOf'>): Cause {
+function causeOf(
+  replica: Replica,
+  { dependencyWaitOf }: Pick<JudgeInput, 'dependencyWaitOf'>,
+): Cause {
   const { condition, change, unit, rules } = replica
   if (change === undefined) {
     const failure = failureOf(replica)
@@ -242,7 +267,8 @@ function causeOf(replica: Replica, { dependencyWaitOf }: Pick<JudgeInput, 'depen
     if (condition.kind === 'unplaced')
       return { kind: 'machine', reason: condition.reason, needsUser: true }
   }
-  const dependencyWait = (change ?? unit.hold) && dependencyWaitOf(rules, change ? 'update' : 'start')
+  const dependencyWait =
+    (change ?? unit.hold) && dependencyWaitOf(rules, change ? 'update' : 'start')
   if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
   const own = 'reason' in condition ? condition.reason : 'it has only just started'
   if (change === undefined && condition.kind === 'starting' && condition.needsOperator)

@@ -13,7 +13,14 @@ import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Turn } from '../records/schemas/unit.ts'
 import type { DependencyWaitOf } from './dependencies.ts'
 import { deploymentOf } from './history.ts'
-import { hasFinished, hasProvedItself, isLaunched, isServing, isUp, type Replica } from './replicas.ts'
+import {
+  hasFinished,
+  hasProvedItself,
+  isLaunched,
+  isServing,
+  isUp,
+  type Replica,
+} from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import type { RolloutRules, ServiceSituation } from './types.ts'
 
@@ -65,7 +72,10 @@ export function judgeTurn(replica: Replica, input: JudgeInput): TurnState {
   }
 }
 
-function claimOf(replica: Replica, { service, dependencyWaitOf, watch }: JudgeInput): Claim | undefined {
+function claimOf(
+  replica: Replica,
+  { service, dependencyWaitOf, watch }: JudgeInput,
+): Claim | undefined {
   const { unit, pointer, wanted, change, rules, condition } = replica
   if (change === undefined) return undefined
   const old = service.rulesOf(unit.name, pointer.revision)
@@ -116,7 +126,10 @@ const skipsDelay = ({ turn, condition, restartedMs }: Replica): boolean =>
  * The replicas that speak against a revision for which others wait, although no turn of theirs is under way: they have
  * failed since their turn, or were stopped in it before any replica had proved that revision. Each counts as a turn.
  */
-export function findSetbacks(replicas: Rows<Replica>, { status }: ServiceSituation): readonly Replica[] {
+export function findSetbacks(
+  replicas: Rows<Replica>,
+  { status }: ServiceSituation,
+): readonly Replica[] {
   const awaited = new Set(replicas.groupedBy(awaitedRevision).keys())
   if (status?.stable !== undefined) awaited.delete(status.stable)
   const isProven = !awaited.isDisjointFrom(replicas.groupedBy(provenRevision))
@@ -168,7 +181,10 @@ export const isTrialOpen = (replicas: Rows<Replica>, service: ServiceSituation):
   standingFailure(replicas, service.status?.failed) !== undefined
 
 const isUnreadyInTurn = (replica: Replica): boolean =>
-  replica.turn !== undefined && replica.change !== 'file' && replica.condition.kind !== 'ready' && !hasFinished(replica)
+  replica.turn !== undefined &&
+  replica.change !== 'file' &&
+  replica.condition.kind !== 'ready' &&
+  !hasFinished(replica)
 
 /** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
 export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
@@ -207,7 +223,12 @@ export function chooseMoves(input: TurnInput): Moves {
   const byClaim = replicas.groupedBy(claimKeyOf)
   if (byClaim.size === 0) return moves
   // Replicas that wait for a sibling cannot make room for it. So that sibling does not queue behind them.
-  const goFirst = new Set(replicas.groupedBy(awaitedUnits).keys().flatMap((names) => names.split(' ')))
+  const goFirst = new Set(
+    replicas
+      .groupedBy(awaitedUnits)
+      .keys()
+      .flatMap((names) => names.split(' ')),
+  )
   const urgent = [...goFirst].flatMap((name) => replicas.of(name).filter(({ claim }) => claim))
   const queues = [...byClaim.values(), ...urgent.map((each) => [each])] as Outdated[][]
   const askForTurn = turnGiver(input)
@@ -229,7 +250,9 @@ const awaitedUnits = (replica: Replica): string | undefined =>
     : undefined
 
 const inTurnOrder = (a: Outdated, b: Outdated): number =>
-  a.claim.rank - b.claim.rank || byInstance(a.unit.name, b.unit.name) || byInstance(a.machine ?? '', b.machine ?? '')
+  a.claim.rank - b.claim.rank ||
+  byInstance(a.unit.name, b.unit.name) ||
+  byInstance(a.machine ?? '', b.machine ?? '')
 
 /** Gives out the turns of one step. The function returns the rule of a claim's turn, or `free` if the move needs none. */
 function turnGiver({ service, replicas, created }: TurnInput) {
@@ -267,8 +290,10 @@ function turnGiver({ service, replicas, created }: TurnInput) {
 }
 
 const isInTurn = (replica: TimedReplica): boolean => replica.holdsTurn
-const isUnavailable = (replica: TimedReplica): boolean => replica.holdsTurn || (isLaunched(replica) && !isUp(replica))
-const replacesServing = ({ change, turn }: Replica): boolean => change !== 'file' && turn?.mustRun === true
+const isUnavailable = (replica: TimedReplica): boolean =>
+  replica.holdsTurn || (isLaunched(replica) && !isUp(replica))
+const replacesServing = ({ change, turn }: Replica): boolean =>
+  change !== 'file' && turn?.mustRun === true
 
 /**
  * Replicas in their turn keep it, and those that do not serve cost nothing. A replica without a working machine comes

@@ -1,6 +1,11 @@
 /** The units that use a secret, and what a new value does to them. */
 import { serviceOf } from '../../base/units/services.ts'
-import { ignoresSecrets, isLaunched, isServing, replicasOfUnit } from '../../core/rollout/replicas.ts'
+import {
+  ignoresSecrets,
+  isLaunched,
+  isServing,
+  replicasOfUnit,
+} from '../../core/rollout/replicas.ts'
 import type { ClusterRecords } from './cluster-records.ts'
 import { unitFileOf } from './unit-files.ts'
 

@@ -4,7 +4,8 @@ import fc from '../../support/fast-check.ts'
 import { commands, isPossible, opening } from './random-commands.ts'
 import { World } from './world.ts'
 
-const decisionsOf = (world: World) => world.steps.splice(0).map(({ visited: _visited, ...step }) => step)
+const decisionsOf = (world: World) =>
+  world.steps.splice(0).map(({ visited: _visited, ...step }) => step)
 
 t.test('a step that visits only some units decides like one that visits all', async (t) => {
   const property = fc.property(commands, (story) => {
@@ -42,7 +43,9 @@ function visitsOf(world: World, story: readonly string[]): number {
 /** Counts how often the story reads the row of a replica that exists before it, for example in a query. */
 function readsOf(world: World, story: readonly string[]): number {
   let reads = 0
-  for (const { replicas, set } of ['web@.service', 'db@.service'].map((each) => world.memoryOf(each))) {
+  for (const { replicas, set } of ['web@.service', 'db@.service'].map((each) =>
+    world.memoryOf(each),
+  )) {
     for (const row of [...replicas.all, ...set.replicas.all, ...set.units.all]) {
       for (const [field, value] of Object.entries(row)) {
         const get = (): unknown => {

@@ -16,7 +16,9 @@ export const files = [
 
 const oneOf = (words: string) => fc.constantFrom(...words.split(' '))
 const line = (...parts: (string | fc.Arbitrary<string>)[]) =>
-  fc.tuple(...parts.map((each) => (typeof each === 'string' ? fc.constant(each) : each))).map((all) => all.join(''))
+  fc
+    .tuple(...parts.map((each) => (typeof each === 'string' ? fc.constant(each) : each)))
+    .map((all) => all.join(''))
 
 const number = oneOf('1 1 2 2 3 3 4 5 6 11 14')
 const service = oneOf('web web db')
@@ -43,7 +45,12 @@ export const commands = fc.array(
   { minLength: 60, maxLength: 80 },
 )
 
-export const opening = [...files, 'deploy web=v1*14 db=v1*11 agent=g1', 'ready web db agent', 'wait 5']
+export const opening = [
+  ...files,
+  'deploy web=v1*14 db=v1*11 agent=g1',
+  'ready web db agent',
+  'wait 5',
+]
 
 /** A client cannot ask for a change of something that does not exist. */
 export function isPossible(world: World, command: string): boolean {

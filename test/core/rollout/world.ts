@@ -65,7 +65,12 @@ function rulesFrom(words: readonly string[]): RolloutRules {
   return {
     update: parallelism === undefined ? undefined : update,
     startConditions: dependency
-      ? [{ unit: `${dependency}${/@|^agent$/.test(dependency) ? '' : '@'}.service`, kind: kind as StartCondition['kind'] }]
+      ? [
+          {
+            unit: `${dependency}${/@|^agent$/.test(dependency) ? '' : '@'}.service`,
+            kind: kind as StartCondition['kind'],
+          },
+        ]
       : [],
     isOrderedAcrossMachines: true,
     isGlobal: words.includes('global'),
@@ -136,7 +141,8 @@ export class World {
 
   #setMachine(machine: string, state: string): void {
     this.#machines.set(machine, state)
-    for (const unit of this.#unitNames()) if (machinesOf(unit).includes(machine)) this.#markChanged(unit)
+    for (const unit of this.#unitNames())
+      if (machinesOf(unit).includes(machine)) this.#markChanged(unit)
   }
 
   #deploy(words: readonly string[]): void {
@@ -221,7 +227,8 @@ export class World {
   #unitNames = (): string[] =>
     [...new Set([...this.#units.keys(), ...this.#states.keys()])].toSorted(byInstance)
 
-  #unitsOf = (service: string): string[] => this.#unitNames().filter((unit) => serviceOf(unit) === service)
+  #unitsOf = (service: string): string[] =>
+    this.#unitNames().filter((unit) => serviceOf(unit) === service)
 
   #unitSituation(name: string): UnitSituation {
     const record = this.#units.get(name)
@@ -253,10 +260,14 @@ export class World {
       observed,
       status: this.#statuses.get(name),
       unitNames: () => this.#unitsOf(name),
-      unitOf: (unit) => this.#units.has(unit) || this.#states.has(unit) ? this.#unitSituation(unit) : undefined,
+      unitOf: (unit) =>
+        this.#units.has(unit) || this.#states.has(unit) ? this.#unitSituation(unit) : undefined,
       rulesOf: (unit, revision) => {
         const rules = this.#rules(revision)
-        return { ...rules, startConditions: rules.startConditions.filter((each) => each.unit !== unit) }
+        return {
+          ...rules,
+          startConditions: rules.startConditions.filter((each) => each.unit !== unit),
+        }
       },
       restartVersionOf: () => this.#secretVersion,
     }

@@ -123,4 +123,7 @@ const imagesOf = (unit: UnitRecord): readonly string[] => unitFileOf(unit).image
 const keyOf = (unit: UnitRecord): string => [unit.revision, ...imagesOf(unit)].join()
 
 const answeredKeyOf = memoize(({ record }: UnitSituation): string | undefined =>
-  record?.imageArchitectures && record.file !== undefined ? keyOf({ ...record, file: record.file }) : undefined)
+  record?.imageArchitectures && record.file !== undefined
+    ? keyOf({ ...record, file: record.file })
+    : undefined,
+)

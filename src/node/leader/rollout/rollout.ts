@@ -183,9 +183,9 @@ export class RolloutController {
       await pauseAfterPass(clock, { units, computedMs }, signal)
     } catch (error) {
       for (const service of services) {
- this.#memories.get(service)?.set.markAllChanged()
- this.#markDirty(service)
-}
+        this.#memories.get(service)?.set.markAllChanged()
+        this.#markDirty(service)
+      }
       throw error
     }
     const nextMs = this.#wakeAtMs.values().reduce((a, b) => Math.min(a, b), Infinity)
@@ -193,12 +193,17 @@ export class RolloutController {
   }
 
   /** Resolves with undefined if the step cannot be taken now. */
-  async #decide(name: string, memory: RolloutMemory, slices: TimeSlices): Promise<readonly Writes[] | undefined> {
+  async #decide(
+    name: string,
+    memory: RolloutMemory,
+    slices: TimeSlices,
+  ): Promise<readonly Writes[] | undefined> {
     try {
       const service = readSituation(this.#model, name)
       const { units } = memory.set
       const step = await slices.runToEnd(this.#stepOf(service, memory))
-      if (step.status === undefined || (step.isAtRest && units.all.length <= fewRows)) this.#memories.delete(name)
+      if (step.status === undefined || (step.isAtRest && units.all.length <= fewRows))
+        this.#memories.delete(name)
       if (step.wakeAtMs === undefined) this.#wakeAtMs.delete(name)
       else this.#wakeAtMs.set(name, step.wakeAtMs)
       await this.#handleFailure(service, step.failure)

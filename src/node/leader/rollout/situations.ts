@@ -89,7 +89,11 @@ export const readSiblings = (model: ClusterModel, project: string): readonly Sib
     })
 
 /** The revisions of the service that no unit, service or project points to. */
-export function unusedRevisions(model: ClusterModel, name: string, units: Rows<UnitSituation>): readonly string[] {
+export function unusedRevisions(
+  model: ClusterModel,
+  name: string,
+  units: Rows<UnitSituation>,
+): readonly string[] {
   const unused = new Set(model.revisionsOf(name))
   const keep = (version: { readonly revision?: string } | undefined): void =>
     void unused.delete(version?.revision ?? '')
@@ -101,7 +105,8 @@ export function unusedRevisions(model: ClusterModel, name: string, units: Rows<U
     for (const { target, canary } of value.history.flatMap(({ services }) => services))
       [target, canary?.other].forEach(keep)
   }
-  for (const [unit] of units.groupedBy(revisionsKeyOf).values()) versionsOf(unit?.record).forEach(keep)
+  for (const [unit] of units.groupedBy(revisionsKeyOf).values())
+    versionsOf(unit?.record).forEach(keep)
   // `units` lacks the template, and may be older than the model.
   keep(model.units.get(name)?.value)
   for (const unit of model.unitsOf(name)) {
@@ -114,7 +119,9 @@ export function unusedRevisions(model: ClusterModel, name: string, units: Rows<U
 const versionsOf = (unit: UnitSituation['record']) => [unit, unit?.next, ...(unit?.behind ?? [])]
 
 const revisionsKeyOf = ({ record }: UnitSituation): string =>
-  versionsOf(record).map((each) => each?.revision).join()
+  versionsOf(record)
+    .map((each) => each?.revision)
+    .join()
 
 /** The projects whose histories may mention the service. The names of projects and services may both contain `-`. */
 export const projectsOf = (model: ClusterModel, service: string) =>
