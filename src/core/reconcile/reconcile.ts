@@ -510,7 +510,7 @@ function decideAfterEnd(
 ): Decision {
   const unitState = unitStates.ended(view, result, rules)
   const isPermanent = rules.autoRemoves === true || (result.kind === 'exited' && !engineWasDown)
-if (!isPermanent || rules.isJobInstance === true) return { unitState }
+  if (!isPermanent || rules.isJobInstance === true) return { unitState }
   const finalAtMs = atMs + finalStateDelayMs
   if (nowMs < finalAtMs) return { unitState, reconcileAtMs: finalAtMs }
   return { unitState: { ...unitState, final: true } }

@@ -47,8 +47,8 @@ export interface UnitRules {
    * permanently, because that controller tracks where the result is stored.
    */
   readonly isJobInstance?: boolean
-/** `AutoRemove=`: no client starts the unit again, so every end is permanent. */
-readonly autoRemoves?: boolean
+  /** `AutoRemove=`: no client starts the unit again, so every end is permanent. */
+  readonly autoRemoves?: boolean
   /** The unit has pre-start or post-start hooks. */
   readonly hasStartHooks?: boolean
 }

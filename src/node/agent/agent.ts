@@ -489,7 +489,7 @@ export class Agent {
     return new ReportLoop({
       ...this.#options,
       reports: this.#reports,
-      bootId: async () => (await this.#hostFacts).bootId,
+      bootId: async () => (await this.#hostFacts()).bootId,
     })
   }
 
@@ -554,7 +554,7 @@ export class Agent {
       enginePath: this.#enginePath,
       engineFailures: new EngineFailuresFile({
         ...this.#options,
-        bootId: async () => (await this.#hostFacts).bootId,
+        bootId: async () => (await this.#hostFacts()).bootId,
       }),
       unsupportedEngine: () => this.#engineInfo?.unsupported,
       missingMounts: async () => {

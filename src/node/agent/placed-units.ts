@@ -316,7 +316,7 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   restartDelayMs: spec.restartDelayMs,
   startLimit: spec.placement.global || spec.job ? noStartLimit : spec.startLimit,
   isJobInstance: spec.job !== undefined,
-autoRemoves: spec.autoRemoves === true,
+  autoRemoves: spec.autoRemoves === true,
   hasStartHooks: hasStartHooks(spec),
   ignoreFailure: spec.container.ignoreFailure,
   remainsAfterExit: spec.remainsAfterExit,

@@ -14,11 +14,11 @@ export class KnownMachines extends RecordView<MachineSummary, [machineId: string
   /** The number of machines that send heartbeats. */
   get readyCount(): number {
     return this.readyIds.length
-}
+  }
 
-get readyIds(): readonly string[] {
-return readyIdsOf(this.values)
-}
+  get readyIds(): readonly string[] {
+    return readyIdsOf(this.values)
+  }
 
   hasAddress(address: string): boolean {
     return addressesOf(this.values).has(address)
@@ -26,5 +26,7 @@ return readyIdsOf(this.values)
 }
 
 type All = readonly MachineSummary[]
-const readyIdsOf = memoize((all: All) => all.filter(({ status }) => status === 'ready').map(({ id }) => id))
+const readyIdsOf = memoize((all: All) =>
+  all.filter(({ status }) => status === 'ready').map(({ id }) => id),
+)
 const addressesOf = memoize((all: All) => new Set(all.map(({ address }) => address)))

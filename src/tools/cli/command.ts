@@ -36,7 +36,10 @@ export interface CommandContext {
    * A command's first request opens the client, and its later requests reuse it. So the command keeps talking to the
    * same cluster, even if `jangada context use` runs in another terminal. Likewise, it reads standard input only once.
    */
-  readonly shared: { client?: Promise<HttpClient>; composeInput?: Promise<Uint8Array> } & ElectionWait['shared']
+  readonly shared: {
+    client?: Promise<HttpClient>
+    composeInput?: Promise<Uint8Array>
+  } & ElectionWait['shared']
 }
 
 export type GlobalArguments = CommandContext & InferredOptionTypes<typeof globalOptions>

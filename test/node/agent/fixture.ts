@@ -159,6 +159,21 @@ export class AgentFixture {
       },
       address: () => '10.0.0.1',
       onDuplicateIdentity: () => undefined,
+      ...this.#voterCalls(),
+      fetchSecret: (request) => this.fetchSecret(request),
+      secretFiles: this.secretFiles,
+      proxyFiles: new SimulatedSecretFiles(),
+      fetchCertificate: () => Promise.reject(new Error('no voter')),
+      plainPort: 7380,
+      resultDirectories: this.engine.resultDirectories,
+      jobReports,
+      memberId: () => 1,
+      machines: new KnownMachines(),
+    })
+  }
+
+  #voterCalls(): Pick<AgentOptions, 'heartbeats' | 'sendReports'> {
+    return {
       heartbeats: {
         targets: () => this.voters.map((machine): HeartbeatTarget => ({ machine })),
         send: ({ machine }, heartbeat) => {
@@ -170,16 +185,7 @@ export class AgentFixture {
         this.reports.push(...reports)
         return { term: 1 }
       },
-      fetchSecret: (request) => this.fetchSecret(request),
-      secretFiles: this.secretFiles,
-      proxyFiles: new SimulatedSecretFiles(),
-      fetchCertificate: () => Promise.reject(new Error('no voter')),
-      plainPort: 7380,
-      resultDirectories: this.engine.resultDirectories,
-      jobReports,
-      memberId: () => 1,
-      machines: new KnownMachines(),
-    })
+    }
   }
 
   #host(): Host {

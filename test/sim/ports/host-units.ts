@@ -77,12 +77,12 @@ export class SimulatedSystemd {
   }
 
   /** The unit's program ends by itself. */
-exit(name: string, code: number): void {
-const unit = this.#units.get(name)
-if (unit !== undefined) this.#end(name, unit, code)
-}
+  exit(name: string, code: number): void {
+    const unit = this.#units.get(name)
+    if (unit !== undefined) this.#end(name, unit, code)
+  }
 
-/** Also stops the units that require this one. */
+  /** Also stops the units that require this one. */
   stop(name: string): void {
     const unit = this.#units.get(name)
     if (unit === undefined || (unit.status.sub === 'dead' && !unit.status.hasJob)) return

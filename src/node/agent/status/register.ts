@@ -39,6 +39,11 @@ export interface RegisterContext {
   readonly entropy: Entropy
 }
 
+type ReadFacts = (
+  admission: AdmissionRecord | undefined,
+  previous: MachineRecord | undefined,
+) => MachineFacts
+
 /** `left`: an operator has removed the machine, and only a new admission with a new key brings it back. */
 export type Registration = 'written' | 'unchanged' | 'conflict' | 'left'
 
@@ -50,7 +55,7 @@ export type Registration = 'written' | 'unchanged' | 'conflict' | 'left'
  */
 export async function register(
   context: RegisterContext,
-  readFacts: (admission: AdmissionRecord | undefined, previous: MachineRecord | undefined) => MachineFacts,
+  readFacts: ReadFacts,
 ): Promise<Registration> {
   const { machineId, store, clock } = context
   const [machineResult, admission, labelsResult] = await Promise.all([
@@ -58,9 +63,10 @@ export async function register(
     readRecord(store, admissions, machineId),
     store.range({ key: labels.key(machineId) }, 'linearizable'),
   ])
-  const machineItem = machineResult.items[0]
-const previousRecord = machineItem === undefined ? undefined : machines.read(machineItem)?.value
-const ownFacts = readFacts(admission?.value, previousRecord)
+  const [machineItem] = machineResult.items
+  const [labelsItem] = labelsResult.items
+  const previousRecord = machineItem === undefined ? undefined : machines.read(machineItem)?.value
+  const ownFacts = readFacts(admission?.value, previousRecord)
   // The machine's own labels come from its node's options. They override the labels of the boot profile, because a
   // profile applies to a whole group of machines.
   const metadata = { ...admission?.value.profileLabels, ...ownFacts.metadata }
@@ -68,8 +74,7 @@ const ownFacts = readFacts(admission?.value, previousRecord)
   const hasNewKey = admission !== undefined && admission.value.keyHash !== previousRecord?.keyHash
   if (previousRecord?.status === 'left' && !hasNewKey) return 'left'
   const isNewlyReady = previousRecord?.status !== 'ready' || previousRecord.bootId !== facts.bootId
-  const labelsBeforeRegistration =
-    labelsResult.items[0] === undefined ? undefined : labels.read(labelsResult.items[0])
+  const labelsBeforeRegistration = labelsItem && labels.read(labelsItem)
   const overrides =
     previousRecord === undefined
       ? labelsBeforeRegistration?.value.overrides
@@ -100,7 +105,7 @@ const ownFacts = readFacts(admission?.value, previousRecord)
   const result = await store.transact({
     compare: [
       unchanged(machines.key(machineId), machineItem),
-      unchanged(labels.key(machineId), labelsResult.items[0]),
+      unchanged(labels.key(machineId), labelsItem),
     ],
     then,
     otherwise: [],

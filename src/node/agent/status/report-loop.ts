@@ -9,7 +9,7 @@ import type { MachineId } from '../../../base/ids.ts'
 import { deadlines } from '../../../core/liveness/deadlines.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
-import { KnownMachines } from '../../cluster-state/known-machines.ts'
+import type { KnownMachines } from '../../cluster-state/known-machines.ts'
 import type { ReportBatch, ReportReceipt, UnitReport } from '../../replica/report-messages.ts'
 import type { Reports } from './reports.ts'
 

@@ -5713,7 +5713,7 @@ export abstract class Operations {
       /** Also list the units of each service. This reads all units. */
       units?: boolean
       /**
-       * Read and list only the units whose names begin with this text.
+       * The node may leave out the units whose names do not begin with this text.
        * @pattern ^[\w.-]{0,256}$
        */
       prefix?: string

@@ -14,15 +14,18 @@ async function startWithUnit(service = 'Restart=always') {
 }
 
 for (const engine of ['answers', 'hangs']) {
-  t.test(`a run keeps its id and its time if the node restarts while the engine ${engine}`, async (t) => {
-    const { cluster, machine, row } = await startWithUnit()
-    const { runId, sinceMs } = await row()
-    machine.crash()
-    if (engine === 'hangs') machine.engine.hang()
-    machine.startIfStopped()
-    await cluster.runFor(8000)
-    t.has(await row(), { run: { state: 'running' }, runId, sinceMs })
-  })
+  t.test(
+    `a run keeps its id and its time if the node restarts while the engine ${engine}`,
+    async (t) => {
+      const { cluster, machine, row } = await startWithUnit()
+      const { runId, sinceMs } = await row()
+      machine.crash()
+      if (engine === 'hangs') machine.engine.hang()
+      machine.startIfStopped()
+      await cluster.runFor(8000)
+      t.has(await row(), { run: { state: 'running' }, runId, sinceMs })
+    },
+  )
 }
 
 t.test('a unit does not count as running after a reboot, before the engine answers', async (t) => {

@@ -82,14 +82,17 @@ const interruptions = {
   },
 }
 for (const [what, interrupt] of Object.entries(interruptions)) {
-t.test(`a unit is destroyed, and does not run again, if ${what}`, async (t) => {
-  const cluster = await startWithOneVoter(3)
-  const rules = `AutoRemove=true\nExcludeMachineID=${cluster.leader!.machine.id}`
-  await startUnit(cluster, 'task.service', oneOff(rules))
-  interrupt(await attach(cluster, 'task.service'))
-  t.ok(await cluster.runUntil(() => unitNames(cluster).length === 0, 180_000))
-  t.same(cluster.machines.map(({ engine }) => engine.starts).toSorted((a, b) => a - b), [0, 0, 1])
-})
+  t.test(`a unit is destroyed, and does not run again, if ${what}`, async (t) => {
+    const cluster = await startWithOneVoter(3)
+    const rules = `AutoRemove=true\nExcludeMachineID=${cluster.leader!.machine.id}`
+    await startUnit(cluster, 'task.service', oneOff(rules))
+    interrupt(await attach(cluster, 'task.service'))
+    t.ok(await cluster.runUntil(() => unitNames(cluster).length === 0, 180_000))
+    t.same(
+      cluster.machines.map(({ engine }) => engine.starts).toSorted((a, b) => a - b),
+      [0, 0, 1],
+    )
+  })
 }
 
 t.test('a new leader destroys a unit that exited during the election', async (t) => {
