@@ -22,19 +22,31 @@ const driftFactor = 1.0201
 /** A longer grace period would stop a database in an outage that it could have survived. */
 const graceShare = 1 / 6
 
+/** Of the loss that a policy allows beyond one interval. The rest is for a round that is slow, or has failed. */
+const lossShare = 0.6
+
+type FailoverPolicy = Required<Pick<VolumePolicy, 'intervalMs' | 'failover'>>
+
 /**
- * The times of a unit whose volumes fail over: it has ended just when the failover may begin. It ends sooner if its writes
- * until then would leave too little of the allowed loss for the age of the copy.
+ * How long a unit whose volumes fail over may write after its last heartbeat: just until the failover may begin. These
+ * writes are lost, so a small allowed loss shortens the time.
  */
+export const writingMsMax = ({
+  intervalMs,
+  failover: { afterMs, maxLossMs },
+}: FailoverPolicy): number =>
+  Math.max(
+    fencingTimeoutMsMin,
+    Math.min(afterMs, (maxLossMs - intervalMs) * lossShare) / driftFactor,
+  )
+
+/** Divides `writingMsMax` into the timeout and the grace period. */
 export function timesForFailover(
-  { intervalMs, failover }: Required<Pick<VolumePolicy, 'intervalMs' | 'failover'>>,
+  policy: FailoverPolicy,
   given: { readonly graceMs: number | undefined; readonly stopTimeoutMs: number },
 ): FencingTimes {
-  const { afterMs, maxLossMs } = failover
-  const endMs = Math.min(afterMs, maxLossMs / 2, maxLossMs - 2 * intervalMs) / driftFactor
-  const roomMs = Math.max(0, endMs - fencingTimeoutMsMin)
-  const graceMs =
-    given.graceMs ??
-    Math.floor(Math.max(0, Math.min(given.stopTimeoutMs, endMs * graceShare, roomMs)))
+  const endMs = writingMsMax(policy)
+  const graceMsMax = Math.min(endMs * graceShare, endMs - fencingTimeoutMsMin)
+  const graceMs = given.graceMs ?? Math.floor(Math.min(given.stopTimeoutMs, graceMsMax))
   return { timeoutMs: Math.max(fencingTimeoutMsMin, Math.floor(endMs - graceMs)), graceMs }
 }

@@ -260,13 +260,23 @@ function requireOneWriter(
   )
 }
 
+/** The longest time for which a fenced unit of the bundle writes after its last heartbeat; 0 without one. */
+export function fencedAfterMsOf({ users }: Situation['bundle']): number {
+  const writers = users.filter((user) => user.volumes.length > 0 && !isUnfenced(user))
+  return Math.max(
+    0,
+    ...new Set(writers.map(({ rules }) => rules.fencingTimeoutMs + rules.fencingGraceMs)),
+  )
+}
+
 /** What a failover of the bundle to this snapshot loses. */
 export function bundleLoss(situation: Situation, snapshot: string): VolumeLoss {
   const { bundle, records, nowMs } = situation
   // A unit without fencing may have written until the operator switched its machine off.
-  const writers = bundle.users.filter(({ volumes }) => volumes.length > 0)
-  const times = writers.map(({ rules }) => rules.fencingTimeoutMs + rules.fencingGraceMs)
-  const fencedAfterMs = unfencedOf(situation) ? Infinity : Math.max(0, ...new Set(times))
+  const earlierMs = situation.sets.map((set) => set.fencedAfterMs ?? 0)
+  const fencedAfterMs = unfencedOf(situation)
+    ? Infinity
+    : Math.max(fencedAfterMsOf(bundle), ...earlierMs)
   const owner = situation.machine(records[0]?.machine ?? '')
   const loss = lossOf(snapshot, owner, { fencedAfterMs, nowMs })
   const set = wholeSetOf(situation)

@@ -1,4 +1,5 @@
 /** Summarizes the standby copies of a set, for lists, alerts and metrics. */
+import { writingMsMax } from '../../base/units/fencing-times.ts'
 import { defaultMaxLossMs, type VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
@@ -44,7 +45,9 @@ interface Copies {
 
 /** An older copy is too old. A policy would not fail over to it. */
 export const copyAgeMsMax = ({ failover, intervalMs }: VolumePolicy): number =>
-  failover?.maxLossMs ?? defaultMaxLossMs(intervalMs)
+  failover === undefined
+    ? defaultMaxLossMs(intervalMs)
+    : failover.maxLossMs - Math.ceil(writingMsMax({ intervalMs, failover }))
 
 /** How many of the copies that the policy asks for are too old, or do not exist. */
 export function missingCopiesOf({ policy, standbys }: Copies): number {

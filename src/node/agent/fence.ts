@@ -70,6 +70,8 @@ export class Fence {
   /** Containers that the fencer guards or is about to guard. Invariant: none of them is also in `#fenced`. */
   readonly #guarded = new Map<string, GuardedContainer>()
   readonly #fenced = new Map<string, FencedContainer>()
+  /** Fenced containers that may still run. If the fencer dies in their grace period, the next one must kill them. */
+  readonly #stopping = new Map<string, GuardedContainer>()
   /** Containers that are being started. The engine's list might not contain them yet. */
   readonly #starting = new Set<string>()
   /** Containers that `guard` has not let start. They have never run, so it is not reported if they are fenced. */
@@ -121,6 +123,7 @@ export class Fence {
       const owner = ownerOf(container)
       if (owner?.fence === undefined) continue
       hasUnitsWithFencing = true
+      if (hasEnded(state)) this.#stopping.delete(id)
       if (hasEnded(state) || this.#fenced.has(id)) continue
       const stopSignal = owner.stop.signal ?? container.stopSignal ?? 'SIGTERM'
       this.#guarded.set(id, { id, unit: owner.unit, ...owner.fence, stopSignal })
@@ -258,11 +261,14 @@ export class Fence {
   }
 
   #markFenced(container: FencedContainer): void {
+    const guarded = this.#guarded.get(container.id)
+    if (guarded !== undefined) this.#stopping.set(container.id, guarded)
     this.#guarded.delete(container.id)
     this.#fenced.set(container.id, container)
   }
 
   #drop(id: string): void {
+    this.#stopping.delete(id)
     this.#guarded.delete(id)
     this.#fenced.delete(id)
     this.#dropped.add(id)
@@ -289,7 +295,7 @@ export class Fence {
     const { fencer, clock, signal, onChange } = this.#options
     const drop = [...this.#dropped]
     const acknowledgedMs = this.#acknowledgedMs === -Infinity ? undefined : this.#acknowledgedMs
-    const guard = [...this.#guarded.values()].map((each) => ({
+    const guard = [...this.#guarded.values(), ...this.#stopping.values()].map((each) => ({
       ...each,
       timeoutMs: this.#fenceMs(each.timeoutMs),
     }))

@@ -17,7 +17,7 @@ import {
 import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
-import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
+import type { PlacementRecord, UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { confirmOffCommand } from '../../base/machines/argument.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { type EventWriter, putEvent } from './events.ts'
@@ -34,12 +34,10 @@ export type RemainingUnits =
 /**
  * Whether the unit must stay on its machine until the agent reports back, however long that takes. This happens when
  * fencing was added or made stricter after the unit was placed, and the agent may not know the new setting. That is
- * the case if the agent was told to stop the unit, or has not reported the hash of the new unit file.
+ * the case if the agent was told to stop the unit, or has not reported that the new file has replaced the old one.
  */
-export const needsAgentReport = (
-  { fence }: PlacementRecord,
-  isFileHashReported: boolean,
-): boolean => fence?.changed === true && (fence.leaving === true || !isFileHashReported)
+export const needsAgentReport = ({ fence }: PlacementRecord, isOldFileGone: boolean): boolean =>
+  fence?.changed === true && (fence.leaving === true || !isOldFileGone)
 
 /** Deletes the records of the units on a machine that is certainly off. Units with `Fencing=stop` then start elsewhere. */
 export const forgetUnitsOn = (machine: string): Operation[] =>
@@ -111,4 +109,10 @@ async function remainingUnitsOn(store: RecordReader, id: string): Promise<Remain
     if (items.length > 0) return 'unfenced'
   }
   return placed.length > 0 ? 'unfenced' : 'none'
+}
+
+/** Whether the state shows that no container of an earlier file is left. Such a container has that file's fencing times. */
+export function hasReplacedOldFile(state: UnitStateRecord | undefined, hash: string): boolean {
+  if (state?.hash !== hash || state.oldRun !== undefined) return false
+  return !['waiting', 'pulling', 'stopping'].includes(state.run.state)
 }

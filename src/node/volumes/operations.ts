@@ -301,8 +301,8 @@ export async function beginOperation(
   return operation
 }
 
-/** The operation then need not wait for the owner's fencer. */
-function recordOwnerOff({ store }: StoreContext, { from }: VolumeOperation): Promise<void> {
+/** The operation then need not wait for the owner's fencer. Nor do other units there, so only administrators may say it. */
+export function recordOwnerOff({ store }: StoreContext, { from }: VolumeOperation): Promise<void> {
   return decideAndCommit(store, async () => {
     const owner = await readRecord(store, keyspace.machines, from)
     if (owner?.value.status !== 'lost') return { value: undefined, compare: [], then: [] }

@@ -254,6 +254,7 @@ const optionalLabels = [
   'jangada.overlay-internal',
   'jangada.overlay-hostname',
   'jangada.networks',
+  'jangada.fence-timeout-ms',
   'jangada.fence-grace-ms',
 ]
 

@@ -33,7 +33,7 @@ t.test('no pause of 20 s stops the database', async (t) => {
   }
 })
 
-for (const fault of ['nothing else', 'its fencer', 'its node']) {
+for (const fault of ['nothing else', 'its fencer', 'its node', 'its fencer in the grace period']) {
   t.test(`a partitioned database stops just before its failover, if ${fault} dies`, async (t) => {
     const { cluster, owner, others } = await startDatabase()
     cluster.network.partition(
@@ -45,7 +45,10 @@ for (const fault of ['nothing else', 'its fencer', 'its node']) {
     if (fault === 'its node') owner.pause()
     await cluster.runFor(13_000)
     t.equal(unitsOn(owner).length, 1)
-    await cluster.runFor(7500)
+    if (fault === 'its fencer in the grace period') owner.engine.hang()
+    await cluster.runFor(3500)
+    if (fault === 'its fencer in the grace period') owner.fencer.crash()
+    await cluster.runFor(4000)
     t.same(cluster.machines.flatMap(unitsOn), [])
     t.ok(await cluster.runUntil(() => others.flatMap(unitsOn).length === 1, 5000))
   })

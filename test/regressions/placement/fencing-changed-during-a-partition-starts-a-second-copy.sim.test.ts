@@ -132,3 +132,20 @@ t.test('other units are still placed after a fenced unit becomes global', async 
   const runs = (): boolean => machinesRunning(cluster, 'after.service').length === 1
   t.ok(await cluster.runUntil(runs, timeoutMs), 'a new unit starts')
 })
+
+t.test('a shorter timeout does not count while the old container still runs', async (t) => {
+  const cluster = await startCluster(3)
+  await startUnit(cluster, unit, unitFile('Fencing=stop\nFencingTimeout=1min'))
+  await waitUntilUnitsRunExactlyOnce(cluster, unit)
+  const partitioned = machineOf(cluster, unit)
+  for (const each of cluster.machines) if (each !== partitioned) each.engine.publish('new:1')
+  await replace(
+    cluster,
+    partitioned,
+    unitFile('Fencing=stop\nFencingTimeout=2s', { image: 'new:1' }),
+  )
+  await cluster.runFor(2000)
+  partition(cluster, partitioned)
+  await cluster.runFor(15_000)
+  t.same(machinesRunning(cluster, unit), [partitioned.name])
+})

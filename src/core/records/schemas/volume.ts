@@ -59,6 +59,8 @@ export const volumeSetSchema = Type.Object({
   shortage: Type.Optional(text),
   /** A unit that had no fencing when the owner was last ready. A lost owner has not seen later unit files. */
   unfenced: Type.Optional(text),
+  /** Likewise, the longest time for which a fenced unit writes after its last heartbeat. */
+  fencedAfterMs: Type.Optional(count),
   policy,
   images,
   /** When the epoch began. */

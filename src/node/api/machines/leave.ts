@@ -25,7 +25,12 @@ import {
 } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { forgetUnitsOn, needsAgentReport, revocationOf } from '../../cluster-state/left-machines.ts'
+import {
+  forgetUnitsOn,
+  hasReplacedOldFile,
+  needsAgentReport,
+  revocationOf,
+} from '../../cluster-state/left-machines.ts'
 import {
   commitAndAwaitApplied,
   decideAndCommit,
@@ -327,7 +332,9 @@ function countAwaitingReport(records: ClusterRecords, id: string): number {
     const current = state?.generation === generationOf(placement) ? state : undefined
     const isReleased = current?.released === true && placement.value.fence?.leaving === true
     return (
-      machine === id && !isReleased && needsAgentReport(placement.value, current?.hash === hash)
+      machine === id &&
+      !isReleased &&
+      needsAgentReport(placement.value, hasReplacedOldFile(current, hash))
     )
   }).length
 }

@@ -21,13 +21,20 @@ import {
   markOperation,
   readOperation,
 } from '../../volumes/client.ts'
-import { decideOperation, readVolumeModel } from '../../volumes/operations.ts'
+import { decideOperation, readVolumeModel, recordOwnerOff } from '../../volumes/operations.ts'
 import { hasMachineAccess, type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { bytes } from '../responses.ts'
-import { asByteStream, type Caller, permissionsOf, type Route, route } from '../route.ts'
+import {
+  asByteStream,
+  type Caller,
+  isAdministrator,
+  permissionsOf,
+  type Route,
+  route,
+} from '../route.ts'
 import { awaitFirstChunk } from '../units/resume-stream.ts'
 import { readUpload } from '../upload.ts'
 import { operationQuery, volumeOperationRowSchema, volumePlanSchema } from './response-schemas.ts'
@@ -69,10 +76,12 @@ export const volumeOperationRoutes = (context: ApiContext): Route[] => [
       responses,
     },
     handler: async ({ params: { name }, query, caller }) => {
-      const { id } = await commitAndAwaitApplied(
+      const operation = await commitAndAwaitApplied(
         context.store,
         async () => (await decide(context, name, query, caller)).decision,
       )
+      if (query.isOwnerOff && isAdministrator(caller)) await recordOwnerOff(context, operation)
+      const { id } = operation
       return (await find(context, { params: { name, id }, caller })).row
     },
   }),

@@ -80,14 +80,14 @@ export class Fences {
   }
 
   /**
-   * Whether the unit has certainly stopped on the machine of this placement. `isFileHashReported` is true if the
-   * agent has reported the same unit file hash as the placement.
+   * Whether the unit has certainly stopped on the machine of this placement. `isOldFileGone` is the result
+   * of `hasReplacedOldFile`.
    */
-  hasStopped(placement: PlacementRecord, isFileHashReported: boolean): boolean {
+  hasStopped(placement: PlacementRecord, isOldFileGone: boolean): boolean {
     const { fence, machine } = placement
     if (fence === undefined || this.#isReady(machine)) return false
     if (this.#wasSeenOff(machine)) return true
-    if (needsAgentReport(placement, isFileHashReported)) return false
+    if (needsAgentReport(placement, isOldFileGone)) return false
     return this.msUntilStopped(placement) === undefined
   }
 

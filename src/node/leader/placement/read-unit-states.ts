@@ -15,6 +15,7 @@ import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Displacement } from '../../../core/placement/types.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
+import { hasReplacedOldFile } from '../../cluster-state/left-machines.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { readUnit } from '../../cluster-state/units.ts'
@@ -31,8 +32,8 @@ export interface PlacementState {
   readonly isInDesiredState: boolean
   /** The unit does not run on the machine, and will not start there soon. */
   readonly isDown: boolean
-  /** The unit file hash that the agent has reported equals the hash in the placement. */
-  readonly isFileHashReported: boolean
+  /** See `hasReplacedOldFile`. */
+  readonly isOldFileGone: boolean
   /**
    * The unit should run but waits to start: it has no running container, and had none when its engine last
    * answered.
@@ -64,11 +65,11 @@ export async function readUnitStates(
   for (const [at, placement] of placements.entries()) {
     const state = reported[at]
     const ofUnit = statesByUnit.get(placement.value.unit) ?? []
-    const isFileHashReported = state?.hash === placement.value.hash
+    const isOldFileGone = hasReplacedOldFile(state, placement.value.hash)
     const isWaiting = placement.value.desired === 'launched' && waitsToStart(state)
     unitStates.push({
       placement,
-      isFileHashReported,
+      isOldFileGone,
       isWaiting,
       isInDesiredState: await isInDesiredState(store, placement.value, state, ofUnit),
       isDown: isUnitDown(state),

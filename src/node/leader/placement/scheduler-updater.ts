@@ -172,7 +172,7 @@ export class SchedulerUpdater {
   #hasStopped(placement: PlacementRecord): boolean {
     const state = this.#stateOf(placement)
     if (placement.fence?.leaving === true && state?.isInDesiredState === true) return true
-    return this.#fences.hasStopped(placement, state?.isFileHashReported === true)
+    return this.#fences.hasStopped(placement, state?.isOldFileGone === true)
   }
 
   isDisplaced(placement: PlacementRecord): boolean {

@@ -14,6 +14,7 @@ import type { VolumeOperation, VolumeSet } from '../../../core/records/schemas/v
 import {
   automaticRequest,
   awaitedVolumes,
+  fencedAfterMsOf,
   imagesOf,
   isUnfenced,
   policyOf,
@@ -352,10 +353,17 @@ export class VolumeController {
       })
     if (own.some(({ operation }) => operation !== undefined)) return
     const policy = policyOf(situation) ?? { copies: 1, intervalMs: set.policy.intervalMs }
-    const { unfenced: _unfenced, ...rest } = set
+    const { unfenced: _unfenced, fencedAfterMs: _fencedAfterMs, ...rest } = set
+    const fencedAfterMs = fencedAfterMsOf(situation.bundle)
     const user = situation.bundle.users.find((each) => !each.isTransient && isUnfenced(each))
     const next = await this.#withStandbys(
-      { ...rest, policy, images: imagesOf(situation.bundle), ...(user && { unfenced: user.name }) },
+      {
+        ...rest,
+        policy,
+        images: imagesOf(situation.bundle),
+        ...(user && { unfenced: user.name }),
+        ...(fencedAfterMs > 0 && { fencedAfterMs }),
+      },
       situation,
       readSnapshot,
     )

@@ -248,7 +248,7 @@ class TestCluster {
     this.#reports.set(placementKeyOf(placed.value), {
       isInDesiredState,
       isDown: !isInDesiredState && random.chance(0.3),
-      isFileHashReported: random.chance(0.7),
+      isOldFileGone: random.chance(0.7),
       isWaiting: !isInDesiredState && random.chance(0.5),
     })
   }
@@ -290,7 +290,7 @@ class TestCluster {
       const unknown = {
         isInDesiredState: false,
         isDown: false,
-        isFileHashReported: false,
+        isOldFileGone: false,
         isWaiting: true,
       }
       return { placement, ...(this.#reports.get(placementKeyOf(placement.value)) ?? unknown) }

@@ -1,7 +1,7 @@
 /** An operator fails a volume over to its standby. `test/sim/invariants/volume-data.ts` checks the data at every start. */
 import t from 'tap'
 import { eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
-import { machinesRunning } from '../../../sim/helpers/unit-helpers.ts'
+import { machinesRunning, request } from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
   deployWriter,
@@ -94,7 +94,7 @@ t.test('a failover does not wait for the fence of an owner that is said to be of
   await untilLost(cluster, owner)
   const { loss } = await untilPhase(
     cluster,
-    await begin(cluster, { ...failover, isOwnerOff: true }),
+    await request(cluster, 'POST', '/v1/volumes/data/operations?kind=failover&isOwnerOff=true'),
   )
   t.ok(loss !== undefined && loss.lossMs < 20_000)
   t.equal((await untilWritten(cluster)).name, standby?.name)
