@@ -26,7 +26,7 @@ export interface RolloutOptions {
 }
 
 const timeoutMs = 1_200_000
-const goals = { unchanged: 0.5, update: 0.7, bytes: 0.3 }
+const goals = { unchanged: 0.5, update: 0.7, checkedUpdate: 0.6, bytes: 0.3 }
 
 const service = (version: number, replicas = 1, parallelism = 5) => ({
   image: busyboxImage,
@@ -76,11 +76,20 @@ async function measure(rack: Rack, options: RolloutOptions, progress: Progress):
   const many = Array.from({ length: options.services }, (_, at) => [`s${at}`, service(0)] as const)
   const unchanged = await repeat('unchanged project', () => Object.fromEntries(many))
   const update = await repeat(`update of ${replicas}`, (run) => ({ web: service(run, replicas) }))
+  const healthcheck = { test: 'true', interval: '2s' }
+  const checkedUpdate = await repeat(`update of ${replicas} with health checks`, (run) => ({
+    web: { ...service(run, replicas), healthcheck },
+  }))
   const bytesBefore = await storeBytes(rack)
   await compose(rack, 'up', { web: service(0, storedReplicas) })
   const bytes = (await storeBytes(rack)) - bytesBefore
   await compose(rack, 'down')
-  return [unchanged, update, report(progress, `bytes of ${storedReplicas} replicas`, '', [bytes])]
+  return [
+    unchanged,
+    update,
+    checkedUpdate,
+    report(progress, `bytes of ${storedReplicas} replicas`, '', [bytes]),
+  ]
 }
 
 async function measureLarge(rack: Rack, replicas: number, progress: Progress): Promise<Figure[]> {

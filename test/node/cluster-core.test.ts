@@ -23,10 +23,11 @@ const listen = { host, port: 7382 }
 const settings = { voters: 3, admission: 'sticky', status: 'full', featureLevel: 1 } as const
 const unused = () => Promise.reject(new Error('this test switches no machine on or off'))
 const machinePower = { prepare: unused, requestShutdown: unused }
+const createController = () => ({ start: () => undefined })
 /** This test has no jobs, autoscalers or registry. */
 const leaderParts = {
-  jobs: { lead: () => undefined, mayMove: () => true, heldBackUnits: () => [] },
-  autoscaling: { lead: () => undefined },
+  jobs: { createController, mayMove: () => true, heldBackUnits: () => [] },
+  autoscaling: { createController },
   power: { machinePower, sendWakeOnLanFrom: unused, askBmc: unused },
   resolveImage: unused,
 } as unknown as LeaderParts

@@ -1,4 +1,5 @@
 /** Commits the many decisions of one request together. */
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { revision } from '../../base/ids.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import { faultOfSize } from '../../core/store/check.ts'
@@ -35,6 +36,8 @@ export async function commitTogether<T>(
       const end = attempts - commits < lostRacesMax ? all.length : values.length + 1
       attempts += 1
       return decideTogether(context, all.slice(values.length, end))
+    }).catch((error: unknown) => {
+      throw values.length > 0 ? afterCommit(error) : error
     })
     values.push(...committed)
   }
@@ -135,4 +138,12 @@ async function withPendingWrites<C extends RecordContext>(
     return { ...result, items: [item] }
   }
   return { ...context, store: { ...store, range } }
+}
+
+/** For an error of a request that has committed something. Clients repeat requests that have found no leader. */
+export function afterCommit(error: unknown): unknown {
+  if (!isJangadaError(error, 'JGD_NO_QUORUM') && !isJangadaError(error, 'JGD_NOT_LEADER'))
+    return error
+  const message = 'the cluster has lost its leader after it had stored all or a part of the request'
+  return new JangadaError('JGD_OUTCOME_UNKNOWN', message, { cause: error })
 }

@@ -184,12 +184,21 @@ async function readAll({ chunks }: ClientResponse): Promise<string> {
  */
 export const openNode = (
   args: ConnectionArguments &
-    Pick<GlobalArguments, 'environment' | 'json' | 'shared'> & { readonly 'wait-timeout'?: number },
+    Pick<GlobalArguments, 'environment' | 'json' | 'shared'> & {
+      readonly 'wait-timeout'?: number
+      readonly block?: unknown
+      readonly wait?: unknown
+    },
   timeoutMs = (args['wait-timeout'] ?? 0) * 1000 || electionWaitMsDefault,
 ): NodeClient =>
   new NodeClient(
     () => (args.shared.client ??= connect(args)),
     args.environment,
     args.json ? undefined : args.environment.names,
-    { environment: args.environment, timeoutMs, isQuiet: args.json === true, shared: args.shared },
+    {
+      environment: args.environment,
+      timeoutMs: args.block === false || args.wait === false ? electionWaitMsDefault : timeoutMs,
+      isQuiet: args.json === true,
+      shared: args.shared,
+    },
   )

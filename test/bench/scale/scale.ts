@@ -202,7 +202,7 @@ const rack: Scenario = async (cluster) => {
   }
 }
 
-/** The voters are back first. A worker that starts late is lost until then, so nothing is expected. */
+/** The voters are back first, and wait for the workers. */
 const site: Scenario = async (cluster) => {
   const { workers, units } = cluster
   await Promise.all(nodes.map((host) => cluster.rack.powerOff(host)))
@@ -217,7 +217,7 @@ const site: Scenario = async (cluster) => {
       singleFigure('all are ready again', 's', ready),
       singleFigure('all units run again', 's', running),
     ],
-    expected: { elections: Infinity, 'machines lost': Infinity, 'containers stopped': Infinity },
+    expected: { elections: Infinity },
   }
 }
 

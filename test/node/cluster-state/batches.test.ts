@@ -1,6 +1,8 @@
 import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { maxOperationsPerTransaction, type Transaction } from '../../../src/core/store/types.ts'
-import { groupCommits } from '../../../src/node/cluster-state/batches.ts'
+import { commitTogether, groupCommits } from '../../../src/node/cluster-state/batches.ts'
+import type { StoreContext } from '../../../src/node/cluster-state/record-access.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { localStore } from '../boot/local-store.ts'
 
@@ -29,3 +31,20 @@ t.test('a failed transaction rejects only the decisions that were not committed'
   )
   t.equal(await commit(decisionOf('f')), 'f')
 })
+
+t.test(
+  'a request that is stored in part does not look like one that may be repeated',
+  async (t) => {
+    const { access } = localStore()
+    const transact = async (transaction: Transaction) => {
+      if (JSON.stringify(transaction).includes('/c/'))
+        throw new JangadaError('JGD_NO_QUORUM', 'no leader')
+      return access.transact(transaction)
+    }
+    const context = { clock: systemClock(), store: { ...access, transact } } as StoreContext
+    await t.rejects(commitTogether(context, [decisionOf('c')]), { code: 'JGD_NO_QUORUM' })
+    await t.rejects(commitTogether(context, ['a', 'b', 'c'].map(decisionOf)), {
+      code: 'JGD_OUTCOME_UNKNOWN',
+    })
+  },
+)

@@ -9,6 +9,7 @@ import * as schemas from '../../../core/records/schemas/backup.ts'
 import { readCoverage } from '../../backups/coverage.ts'
 import * as tasks from '../../backups/tasks.ts'
 import { backupListSchema } from '../../backups/worker.ts'
+import { afterCommit } from '../../cluster-state/batches.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
@@ -123,7 +124,8 @@ export const backupRoutes = (context: ApiContext): Route[] => [
       querystring: Type.Object({ url: string('The target.') }),
       responses: { 200: statusSchema },
     },
-    handler: ({ query: { url } }) => removeTarget(context, url).then(() => readStatus(context)),
+    handler: ({ query: { url } }) =>
+      removeTarget(context, url).then(() => readChangedStatus(context)),
   }),
   route({
     method: 'POST',
@@ -165,9 +167,14 @@ export const backupTaskRoutes = (context: ApiContext): Route[] => [
       summary: 'Cancels the task that runs',
       responses: { 200: statusSchema },
     },
-    handler: () => cancelTask(context).then(() => readStatus(context)),
+    handler: () => cancelTask(context).then(() => readChangedStatus(context)),
   }),
 ]
+
+const readChangedStatus = (context: ApiContext) =>
+  readStatus(context).catch((error: unknown) => {
+    throw afterCommit(error)
+  })
 
 async function readStatus({ store }: ApiContext) {
   const targets = (await listRecords(store, backupTargets, 'linearizable')).map(

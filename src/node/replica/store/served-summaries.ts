@@ -6,6 +6,7 @@ import { memoize } from '../../../base/collections/memoize.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
+import { overlaySubnets } from '../../../core/records/keyspace.ts'
 import { summaryKinds } from '../../../core/records/summaries.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
@@ -23,18 +24,16 @@ const cachedMax = 60_000
 
 export class ServedSummaries {
   readonly #member: Pick<Member, 'store' | 'watch'>
-  readonly #clock: Clock
   /** The summary that was needed last, by key. */
   readonly #cached = new Map<string, KeyValue>()
-  readonly #limit = new ConcurrencyLimit(turnsAtOnce)
-  /** By machine, so that one with many watches cannot delay the others. */
-  readonly #turns = new Map<string, Promise<void>>()
-  /** The records that were sent to each machine whose turn has just begun. */
-  readonly #sent = new Map<string, number>()
+  readonly #turns: Turns
+  /** The subnets have their own turns, so that a burst of them delays no revoked key. */
+  readonly #subnetTurns: Turns
 
   constructor(member: Pick<Member, 'store' | 'watch'>, clock: Clock) {
     this.#member = member
-    this.#clock = clock
+    this.#turns = new Turns(clock)
+    this.#subnetTurns = new Turns(clock)
   }
 
   /** Returns an item without a summary as it is. */
@@ -54,11 +53,11 @@ export class ServedSummaries {
     request: WatchRequest,
     signal: AbortSignal,
   ): AsyncGenerator<EventBatch> {
-    const pacing = { isNews: this.#isNews, untilTurn: () => this.#turnOf(machine) }
+    const turns = request.key === overlaySubnets.range.key ? this.#subnetTurns : this.#turns
+    const pacing = { isNews: this.#isNews, untilTurn: () => turns.untilTurnOf(machine) }
     for await (const batch of this.#member.watch(request, signal, pacing)) {
       const events = batch.events.flatMap(this.#newsOf)
-      const sent = this.#sent.get(machine)
-      if (sent !== undefined) this.#sent.set(machine, sent + events.length)
+      turns.countSent(machine, events.length)
       yield { ...batch, events }
     }
   }
@@ -79,8 +78,26 @@ export class ServedSummaries {
     const item = this.summarize(written)
     return before && bytesEqual(before.value, item.value) ? [] : [{ kind: 'put', item }]
   })
+}
 
-  #turnOf(machine: string): Promise<void> {
+class Turns {
+  readonly #clock: Clock
+  readonly #limit = new ConcurrencyLimit(turnsAtOnce)
+  /** By machine, so that one with many watches cannot delay the others. */
+  readonly #turns = new Map<string, Promise<void>>()
+  /** The records that were sent to each machine whose turn has just begun. */
+  readonly #sent = new Map<string, number>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  countSent(machine: string, records: number): void {
+    const before = this.#sent.get(machine)
+    if (before !== undefined) this.#sent.set(machine, before + records)
+  }
+
+  untilTurnOf(machine: string): Promise<void> {
     const waiting = this.#turns.get(machine)
     if (waiting !== undefined) return waiting
     const { promise, resolve } = Promise.withResolvers<void>()
