@@ -15,6 +15,9 @@ import type { NamePrinter } from './name-printer.ts'
 import type { KnownService } from '../../core/units/name-meanings.ts'
 import { despiteElection, type ElectionWait, electionWaitMsDefault } from './election-wait.ts'
 
+/** With `--no-block` or `--no-wait`, a command waits through an election, but not through an outage. */
+const nonBlockingWaitMsMax = 20_000
+
 /** The query type of an operation. Use it only for operations whose only argument is the query. */
 export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
 
@@ -197,7 +200,10 @@ export const openNode = (
     args.json ? undefined : args.environment.names,
     {
       environment: args.environment,
-      timeoutMs: args.block === false || args.wait === false ? electionWaitMsDefault : timeoutMs,
+      timeoutMs:
+        args.block === false || args.wait === false
+          ? Math.min(timeoutMs || Infinity, nonBlockingWaitMsMax)
+          : timeoutMs,
       isQuiet: args.json === true,
       shared: args.shared,
     },

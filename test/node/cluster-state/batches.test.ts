@@ -41,7 +41,11 @@ t.test(
         throw new JangadaError('JGD_NO_QUORUM', 'no leader')
       return access.transact(transaction)
     }
-    const context = { clock: systemClock(), store: { ...access, transact } } as StoreContext
+    const view = async () => ({ revision: Infinity })
+    const context = {
+      clock: systemClock(),
+      store: { ...access, transact, view },
+    } as unknown as StoreContext
     await t.rejects(commitTogether(context, [decisionOf('c')]), { code: 'JGD_NO_QUORUM' })
     await t.rejects(commitTogether(context, ['a', 'b', 'c'].map(decisionOf)), {
       code: 'JGD_OUTCOME_UNKNOWN',

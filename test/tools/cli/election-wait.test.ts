@@ -27,6 +27,7 @@ t.test('a command waits until its timeout', async (t) => {
   t.has(await duringElection(t, 'kv get a', 99), { code: 1, seconds: 10 })
   const start = 'start ./web.service --no-block --timeout 20'
   t.has(await duringElection(t, start, 15), { code: 0 })
+  t.has(await duringElection(t, 'start ./web.service --no-block', 99), { code: 1, seconds: 20 })
   t.match(await duringElection(t, start, 99), { code: 1, seconds: 20, err: /\(JGD_NO_QUORUM\)/ })
 })
 
