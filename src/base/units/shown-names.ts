@@ -8,9 +8,8 @@ import { shortNameOf } from './container-name.ts'
 
 /** A suggested command, a path, or any other word. */
 const commandOrWord = /(?<![\w:-])(?:jangada|journalctl|systemctl) [^";]*|\/?[\w@:.\\-]+/g
-/** Other commands may need the name of a unit, as in the patterns of a token. */
-const takesShortNames =
-  /^jangada (?=(?:why|ps|status|logs|start|restart|stop|destroy|exec|cat|events) )/
+/** Only commands that read. A short name may mean another unit by the time that somebody runs the command. */
+const takesShortNames = /^jangada (?=(?:why|ps|status|logs|cat|events) )/
 const unitInWord = /^[^\s/]+\.service(?=(?::\d+)?[:.]*$)/
 
 function withShortNames(text: string, isShort: (unit: string) => boolean): string {

@@ -20,6 +20,8 @@ t.test('a project has the words of Compose', async (t) => {
 t.test('what only works with the name of a unit keeps it', async (t) => {
   for (const text of [
     'jangada secret allow key shop-db@1.service',
+    'jangada destroy shop-db@1.service',
+    'jangada stop shop-db@1.service',
     'the volume shop-db@1.service:paths',
     'PUT /v1/units/shop-db@1.service',
   ])
