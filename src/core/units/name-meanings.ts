@@ -36,6 +36,11 @@ export function projectOfCopy(
   return projectOf(`${original}@.service`) ?? projectOf(`${original}.service`)
 }
 
+/** `find` and `ownsShortName` need only the services that begin with the same word as the name. */
+export const firstWordOf = (name: string): string => name.replace(/(?<=.)[-@].*/, '')
+/** A request for names has at most this many prefixes, which keeps its URL short. */
+export const namePrefixesMax = 20
+
 const asReplica = (word: string): string => `${word.replace(/-(?=\d+$)/, '@')}.service`
 
 /** Errors quote these names, so give it only what the caller may see. */

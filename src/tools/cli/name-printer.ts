@@ -4,7 +4,12 @@
  */
 import { serviceOf } from '../../base/units/services.ts'
 import { shownText } from '../../base/units/shown-names.ts'
-import { KnownNames, type KnownService } from '../../core/units/name-meanings.ts'
+import {
+  firstWordOf,
+  KnownNames,
+  type KnownService,
+  namePrefixesMax,
+} from '../../core/units/name-meanings.ts'
 
 /** The look-behind keeps the search fast in a response of many megabytes. */
 const unitInText = /\.service(?<=([\w.-]{1,255}(?:@\d*)?\.service))/g
@@ -12,7 +17,17 @@ const unitInText = /\.service(?<=([\w.-]{1,255}(?:@\d*)?\.service))/g
 const askedMax = 100_000
 
 /** Asks the node, and calls `learn`. */
-type LookUp = (query: { readonly removed?: boolean }) => Promise<unknown>
+type LookUp = (query: {
+  readonly prefix?: string[]
+  readonly removed?: boolean
+}) => Promise<unknown>
+
+export interface TextKind {
+  /** Nothing is assumed about a refusal, which may be about another unit with a name like those of the project. */
+  readonly isRefusal?: boolean
+  /** The text may name removed services, for which the node must read all events. */
+  readonly isHistory?: boolean
+}
 
 export class NamePrinter {
   /** Also has the services that were removed while the command ran. */
@@ -33,8 +48,11 @@ export class NamePrinter {
     this.#known = new KnownNames([...this.#services.values()], [])
   }
 
-  /** Nothing is assumed about a refusal, which may be about another unit with a name like those of the project. */
-  async learnNamesIn(text: string, lookUp: LookUp, isRefusal: boolean): Promise<void> {
+  async learnNamesIn(
+    text: string,
+    lookUp: LookUp,
+    { isRefusal, isHistory }: TextKind,
+  ): Promise<void> {
     this.#known ??= new KnownNames([], [])
     const named = new Set(text.matchAll(unitInText).map(([, unit = '']) => serviceOf(unit)))
     const isUnknown = (service: string): boolean => this.#known?.find(service) === undefined
@@ -44,8 +62,9 @@ export class NamePrinter {
       .filter((service) => isUnknown(service) && (isRefusal || !this.#isAssumed(service)))
     if (fresh.length === 0 || this.#asked.size > askedMax) return
     for (const service of fresh) this.#asked.add(service)
-    await lookUp({})
-    if (this.#knowsRemoved || !fresh.some(isUnknown)) return
+    const prefix = [...new Set(fresh.map(firstWordOf))]
+    await lookUp(prefix.length > namePrefixesMax ? {} : { prefix })
+    if (!isHistory || this.#knowsRemoved || !fresh.some(isUnknown)) return
     this.#knowsRemoved = true
     await lookUp({ removed: true })
   }

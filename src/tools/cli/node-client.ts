@@ -11,7 +11,7 @@ import type { GlobalArguments } from './command.ts'
 import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type OperationRequest, Operations, type RequestQuery } from './generated/api.ts'
-import type { NamePrinter } from './name-printer.ts'
+import type { NamePrinter, TextKind } from './name-printer.ts'
 import type { KnownService } from '../../core/units/name-meanings.ts'
 import { despiteElection, type ElectionWait, electionWaitMsDefault } from './election-wait.ts'
 
@@ -23,6 +23,7 @@ const responseBytesMax = 256 * 1024 * 1024
 
 /** The keys and values of users are printed unchanged. */
 const pathsWithoutMessages = /^\/v1\/(?:kv|names)\b/
+const pathsWithHistory = /^\/v1\/(?:events|audit)\b/
 
 const outageCodes = new Set([
   'JGD_UNREACHABLE',
@@ -36,7 +37,7 @@ export const isOutage = (error: unknown): boolean =>
 
 /** For a request that only looks up names. The command itself may succeed without them, or has a better error. */
 export function ignoreRefusal(error: unknown): undefined {
-  if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
+  if (!isJangadaError(error) || isOutage(error)) throw error
 }
 
 const outagePauseMs = 1000
@@ -83,17 +84,20 @@ export class NodeClient extends Operations {
     this.#electionWait = electionWait
   }
 
-  /** Empty if the node refuses. */
+  warn(message: string): void {
+    this.#environment.stderr(`warning: ${message}\n`)
+  }
+
   async readNames(query: QueryOf<'listNames'> = {}): Promise<readonly KnownService[]> {
-    const services = (await this.listNames(query).catch(ignoreRefusal))?.services ?? []
+    const { services } = await this.listNames(query)
     this.#names?.learn(services)
     return services
   }
 
   /** Prepares the printer for the names in `text`. Commands need this only for the messages in a stream. */
-  async learnNamesIn(text: string, { isRefusal = false } = {}): Promise<void> {
+  async learnNamesIn(text: string, kind: TextKind = {}): Promise<void> {
     try {
-      await this.#names?.learnNamesIn(text, (query) => this.readNames(query), isRefusal)
+      await this.#names?.learnNamesIn(text, (query) => this.readNames(query), kind)
     } catch (error) {
       // The command has its response, and can print the names of units.
       if (!isJangadaError(error)) throw error
@@ -127,7 +131,10 @@ export class NodeClient extends Operations {
   async #read<T>({ path }: OperationRequest, response: ClientResponse): Promise<T> {
     const text = await readAll(response)
     if (!pathsWithoutMessages.test(path))
-      await this.learnNamesIn(text, { isRefusal: response.status >= 400 })
+      await this.learnNamesIn(text, {
+        isRefusal: response.status >= 400,
+        isHistory: pathsWithHistory.test(path),
+      })
     const value = parseJson(text)
     if (response.status >= 400) {
       const { error } = (value ?? {}) as { error?: ErrorBody | string }

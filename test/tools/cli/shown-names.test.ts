@@ -150,8 +150,14 @@ t.test('the commands of "compose" take the name that "ps" shows for a service', 
   }
   for (const start of [...linesTaking('services'), 'compose scale']) {
     t.same(await run(start, 'shop-web'), await run(start, 'web'), start)
-    t.match(await run(start, 'shop-web-1'), { code: 2, err: /is a container[^]*db, web/ }, start)
+    const ofContainer = await run(start, 'shop-web-2')
+    if (['compose logs', 'compose exec'].includes(start))
+      t.same(ofContainer, await run(start, '--index 2 web'), start)
+    else t.match(ofContainer, { code: 2, err: /is a container[^]*db, web/ }, start)
   }
+  const { requests } = await run('compose logs', 'shop-web-2 db')
+  t.same(requests.at(-1)?.match(/shop-\w+@\d/g), ['shop-db@1', 'shop-web@2'])
+  t.match(await compose('exec --index 1 shop-web-2 true'), { code: 2, err: /exclude each other/ })
   const terminal = pipedTerminal(`name: shop\nservices: {${db}}`)
   t.has(await compose('-f - config shop-db --services', { terminal }), { out: 'db\n' })
   write(db, 'shop-db: {image: "db:2"}')
@@ -202,4 +208,43 @@ t.test('a command succeeds although the node does not answer the question for na
     },
   })
   t.match(await jangada('restart shop-db@1', { openNode }), { code: 0, out: 'shop-db@1.service' })
+})
+
+t.test('"compose run" suggests no short name that means another unit', async (t) => {
+  const { compose, node } = await setUp(t)
+  await node.ask('PUT', '/v1/units/shop-tool-1.service', { file: unitFile() })
+  t.match(
+    (await compose('run -d --name tool web')).err,
+    'jangada logs shop-tool@1.service; to remove it: jangada destroy shop-tool@1.service',
+  )
+})
+
+t.test('a name that is not resolved does not pass silently', async (t) => {
+  const { jangada } = await setUp(t)
+  const openNode: CliEnvironment['openNode'] = (target) => ({
+    request: async (sent) => {
+      if (sent.path.startsWith('/v1/names')) throw new JangadaError('JGD_OVERLOADED', 'busy')
+      return openHttpClient(target).request(sent)
+    },
+  })
+  for (const start of ['secret allow', 'token add --units', 'events --unit']) {
+    const line = lineOf(start, 'shop-web')
+    t.match(await jangada(line, { openNode }), { code: 1, err: 'JGD_OVERLOADED' }, start)
+    t.notMatch((await jangada(line)).err, 'warning', start)
+    const err = /warning: .*shop-wbe\.service.*Did you mean shop-web\?/
+    t.match(await jangada(lineOf(start, 'shop-wbe')), { code: 0, err }, start)
+  }
+})
+
+t.test('a command without history asks only for names like those that it prints', async (t) => {
+  const { jangada, node } = await setUp(t)
+  const { requests, environment } = recorder(t)
+  await jangada('cat my-app.service', environment)
+  t.same(
+    requests.filter((request) => request.startsWith('/v1/names')),
+    ['/v1/names?prefix=my '],
+  )
+  const listed = JSON.stringify(await node.ask('GET', '/v1/names?prefix=hello'))
+  t.match(listed, 'hello@.service')
+  t.notMatch(listed, 'shop')
 })

@@ -2,7 +2,9 @@
 import * as Type from 'typebox'
 import { serviceOf } from '../../../base/units/services.ts'
 import { revisions, services } from '../../../core/records/keyspace.ts'
+import { prefixEnd } from '../../../core/records/record.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import { namePrefixesMax } from '../../../core/units/name-meanings.ts'
 import { isTemplate } from '../../../core/units/names.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
@@ -25,6 +27,12 @@ export const namesRoute = (context: ApiContext): Route =>
       operationId: 'listNames',
       summary: 'Lists the names of all services, with their projects',
       querystring: Type.Object({
+        prefix: Type.Optional(
+          Type.Array(Type.String({ minLength: 1, maxLength: 256 }), {
+            maxItems: namePrefixesMax,
+            description: 'Of the current services, list only those that begin with one of these.',
+          }),
+        ),
         removed: Type.Optional(
           boolean('Also list the removed services of projects. This reads all events.'),
         ),
@@ -34,7 +42,9 @@ export const namesRoute = (context: ApiContext): Route =>
     handler: async ({ query, caller }) => {
       const store = timeSlicedReader(context)
       const deployed = query.removed ? await readEverDeployed(store) : []
-      const all = [...deployed, ...(await readCurrent(store))]
+      const { prefix = [''] } = query
+      const current = await Promise.all(prefix.map((each) => readCurrent(store, each)))
+      const all = [...deployed, ...current.flat()]
       const latest = new Map(all.map((service) => [service.name, service]))
       const names = [...latest.keys()]
       const { isVisible } = await readUnitVisibility(store, permissionsOf(caller), names)
@@ -42,14 +52,16 @@ export const namesRoute = (context: ApiContext): Route =>
     },
   })
 
-async function readCurrent(store: RecordReader): Promise<readonly ServiceName[]> {
+async function readCurrent(store: RecordReader, prefix: string): Promise<readonly ServiceName[]> {
   const found = new Map<string, ServiceName>()
-  for (const { value } of await listRecords(store, services, 'local')) {
+  for (const { value } of await listRecords(store, services, 'local', { prefix })) {
     if (value.kind === 'counted')
       found.set(value.name, { name: value.name, project: value.project })
   }
+  const first = revisions.prefix + prefix
+  const range = { key: first, rangeEnd: prefixEnd(first) }
   // Every service has a revision, and there are far fewer of them than of units.
-  const { items } = await listAll(store, revisions.range, 'local', { keysOnly: true })
+  const { items } = await listAll(store, range, 'local', { keysOnly: true })
   for (const { key } of items) {
     const [name] = revisions.partsOf(key)
     if (!found.has(name)) found.set(name, (await readOneOff(store, name)) ?? { name })

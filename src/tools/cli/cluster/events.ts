@@ -111,7 +111,7 @@ async function followEvents(
       const chunks = await node.watchEvents({ ...filter, after })
       for await (const { data } of readEvents(chunks)) {
         const batch = JSON.parse(data) as EventBatch
-        await node.learnNamesIn(data)
+        await node.learnNamesIn(data, { isHistory: true })
         printEach(args, batch.events)
         after = batch.revision
         isDisconnected = false

@@ -129,7 +129,8 @@ const allow = defineCommand({
         type: 'string',
         array: true,
         demandOption: true,
-        describe: 'Names of units, patterns, or project/NAME',
+        describe:
+          'Units, patterns, project/NAME, or a deployed service such as shop-web, for all its replicas',
       })
       .example([
         ["$0 secret allow db-password 'api-*' worker.service", ''],

@@ -24,7 +24,9 @@ export const permissionsOptions = {
     type: 'boolean',
     describe: 'With --scope deploy: units may run as root under systemd; implies --privileged',
   },
-  units: repeatableText("Limit the access to these units, such as 'web-*'; may be repeated"),
+  units: repeatableText(
+    "Limit the access to these units, such as 'web-*', or shop-web for all replicas of a deployed service; may be repeated",
+  ),
   machines: repeatableText(
     'Limit the access to machines with this label, such as disk=ssd; may be repeated',
   ),

@@ -34,9 +34,9 @@ export const compose: CommandModule = {
   builder: (yargs) =>
     yargs
       .options({ ...projectOptions, ...cosmeticOptions })
-      .command(
-        [up, down, ps, logs, exec, run, job, stop, start, restart, scale].map(takingShownNames),
-      )
+      .command([up, down, ps].map(takingShownNames))
+      .command([logs, exec])
+      .command([run, job, stop, start, restart, scale].map(takingShownNames))
       .command([history, rollback, takingShownNames(config), ls])
       .command(Object.entries(replacedCommands).map(unsupportedCommand))
       .demandCommand(1, '"compose" needs a subcommand'),

@@ -32,6 +32,7 @@ import {
   ignoreUnknownUnit,
 } from './project.ts'
 import { statusText } from './ps.ts'
+import { type Selection, selectionOf } from './service-names.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { instanceName } from '../../../base/units/jobs.ts'
 import { readResults } from '../jobs/result-stream.ts'
@@ -81,16 +82,21 @@ export const logs = defineCommand({
     if (follow && until !== undefined) throw usageError('--follow and --until exclude each other')
     const node = openNode(args)
     const project = await projectNameOf(args)
-    const services = chooseServices(await readRevision(node, project), args.services)
+    const named = await Promise.all(args.services.map((word) => selectionOf(args, word)))
+    const services = chooseServices(
+      await readRevision(node, project),
+      named.map(({ service }) => service),
+    )
+    const selections =
+      named.length > 0 ? named : services.map(({ name }) => ({ service: name, index }))
     const state = await readState(node, project)
-    const rows = state.units
-      .filter(({ service }) => services.some(({ name }) => name === service))
-      .filter(({ name }) => index === undefined || name.endsWith(`@${index}.service`))
-    if (index !== undefined && rows.length === 0)
-      throw usageError(`no container has the index ${index}`, 'jangada compose ps')
+    const rows = state.units.filter((row) => selections.some((each) => isSelected(row, each)))
+    const indexed = selections.find((each) => each.index !== undefined)
+    if (indexed !== undefined && rows.length === 0)
+      throw usageError(`no container has the index ${indexed.index}`, 'jangada compose ps')
     const query = { tail, follow, since, until }
-    const scheduled = state.services.filter(
-      ({ service }) => index === undefined && services.some(({ name }) => name === service),
+    const scheduled = state.services.filter(({ service }) =>
+      selections.some((each) => each.service === service && each.index === undefined),
     )
     const running = await printLastRuns(args, node, scheduled, query)
     await printServiceLogs(args, [...rows, ...running], query)
@@ -98,6 +104,9 @@ export const logs = defineCommand({
 })
 
 type Container = Pick<ProjectRow['units'][number], 'name' | 'service'>
+
+const isSelected = (row: Container, { service, index }: Selection): boolean =>
+  row.service === service && (index === undefined || row.name.endsWith(`@${index}.service`))
 
 /** Prints the last run of each scheduled service from its job's result. Resolves with the containers of runs that go on. */
 async function printLastRuns(
@@ -209,7 +218,7 @@ export const exec = defineCommand({
         ['$0 compose exec -u root web sh', 'A shell as root'],
       ]),
   handler: async (args) => {
-    const { environment, machine, json, index } = args
+    const { environment, machine, json } = args
     const command = wordsAfterDashes(args)
     if (command.length === 0)
       throw usageError('the command is missing', 'jangada compose exec SERVICE COMMAND')
@@ -217,8 +226,7 @@ export const exec = defineCommand({
     const unit = await findRunningUnit(
       openNode(args),
       await projectNameOf(args),
-      args.service,
-      index,
+      await selectionOf(args, args.service),
     )
     const hasTerminal =
       environment.terminal.isInputTty &&
@@ -270,14 +278,11 @@ async function execSettingsOf({
 async function findRunningUnit(
   node: NodeClient,
   project: string,
-  service: string,
-  index: number | undefined,
+  selection: Selection,
 ): Promise<string> {
+  const { service } = selection
   chooseServices(await readRevision(node, project), [service])
-  const rows = (await readState(node, project)).units.filter(
-    (row) =>
-      row.service === service && (index === undefined || row.name.endsWith(`@${index}.service`)),
-  )
+  const rows = (await readState(node, project)).units.filter((row) => isSelected(row, selection))
   // During an update, a waiting unit may still have its old container.
   const running = rows.find(isActive) ?? rows.find(hasRunningContainer)
   if (running !== undefined) return running.name

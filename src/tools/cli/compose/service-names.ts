@@ -7,22 +7,45 @@ import { usageError } from '../command.ts'
 import { ignoreRefusal } from '../node-client.ts'
 import { type ProjectArguments, projectNameOf, serviceNamesOf } from './project.ts'
 
-/** Rejects with JGD_USAGE for a container, because the command would also act on the other ones of its service. */
-async function serviceNamed(args: ProjectArguments, word: string): Promise<string> {
-  if (!word.includes('-')) return word
+/** A service, or only its container with this index. */
+export interface Selection {
+  readonly service: string
+  readonly index?: number | undefined
+}
+
+/** Rejects with JGD_USAGE for a container that the command does not take. */
+async function resolve(
+  args: ProjectArguments,
+  word: string,
+  { takesReplica = false } = {},
+): Promise<Selection> {
+  if (!word.includes('-')) return { service: word }
   const project = await projectNameOf(args)
-  if (!word.startsWith(`${project}-`)) return word
+  if (!word.startsWith(`${project}-`)) return { service: word }
   const names = (await serviceNamesOf(args).catch(ignoreRefusal)) ?? []
-  if (names.includes(word)) return word
+  if (names.includes(word)) return { service: word }
   const services = names.map((name) => ({ name: templateOfService(project, name), project }))
   const [meaning] = new KnownNames(services, []).meaningsOf(word)
-  if (meaning === undefined) return word
+  if (meaning === undefined) return { service: word }
   const service = nameInProject(project, serviceOf(meaning.name))
-  if (meaning.kind === 'service') return service
+  if (meaning.kind === 'service') return { service }
+  if (takesReplica && names.includes(service))
+    return { service, index: Number(word.split('-').at(-1)) }
   throw usageError(
     `${word} is a container, but the command takes a service`,
     `name one of ${names.join(', ')}, or use a command for containers: jangada logs ${word}`,
   )
+}
+
+/** For the commands with `--index`: `shop-web-2` means `--index 2 web`. */
+export async function selectionOf(
+  args: ProjectArguments & Pick<Selection, 'index'>,
+  word: string,
+): Promise<Selection> {
+  const { service, index = args.index } = await resolve(args, word, { takesReplica: true })
+  if (args.index !== undefined && args.index !== index)
+    throw usageError(`${word} and --index ${args.index} exclude each other`)
+  return { service, index }
 }
 
 /** Keeps the `=3` of `web=3`. */
@@ -30,7 +53,7 @@ async function translated(args: ProjectArguments, value: unknown): Promise<unkno
   if (Array.isArray(value)) return Promise.all(value.map((each) => translated(args, each)))
   if (typeof value !== 'string') return value
   const [word = ''] = value.split('=')
-  return (await serviceNamed(args, word)) + value.slice(word.length)
+  return (await resolve(args, word)).service + value.slice(word.length)
 }
 
 const argumentsWithServices = ['service', 'services', 'counts', 'scale', 'exit-code-from']

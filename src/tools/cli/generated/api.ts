@@ -5735,6 +5735,11 @@ export abstract class Operations {
   /** Lists the names of all services, with their projects. */
   listNames(
     query?: Loose<{
+      /**
+       * Of the current services, list only those that begin with one of these.
+       * @maxItems 20
+       */
+      prefix?: readonly string[]
       /** Also list the removed services of projects. This reads all events. */
       removed?: boolean
     }>,

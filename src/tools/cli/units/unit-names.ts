@@ -83,12 +83,20 @@ export async function translateNames(
     if (!mayBeShort(word)) return word
     const meaning = onlyMeaningOf(known, word) ?? onlyMeaningOf(removed, word)
     if (meaning !== undefined) return unitsOf(known, meaning, { service, mayBeGone })
+    // No later step checks a permission or a filter.
+    if (mayBeGone && (service === 'permission' || service === 'instances'))
+      node.warn(unknownNameText(word, known.nearestTo(word)))
     const nearest = isComplete && !mayBeGone ? known.nearestTo(word) : undefined
     if (nearest === undefined) return word
     throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${withServiceSuffix(word)} does not exist`, {
       hint: `did you mean ${nearest}? To list the names: jangada ps --all`,
     })
   })
+}
+
+function unknownNameText(word: string, nearest: string | undefined): string {
+  const text = `nothing is named ${word} now, so it means only the unit ${withServiceSuffix(word)}`
+  return nearest === undefined ? text : `${text}. Did you mean ${nearest}?`
 }
 
 /** For the lists of units that a secret, a token or a user is limited to. */
