@@ -170,7 +170,9 @@ function restoreHistory(
   }
   if (!isOfThisPlacement) return undefined
   const isOfThisBoot = reported.bootId === bootId
-  const history = isOfThisBoot ? restoreCounts(reported, containers, desired) : newHistory(desired)
+  const history = isOfThisBoot
+    ? restoreCounts(reported, containers, desired, nowMs)
+    : newHistory(desired)
   const running = containers.filter(isRunning)
   if (isActive(reported) && running.some(({ id }) => id === reported.containerId)) {
     const replaced = running.filter(({ owner }) => owner.hash !== desired.hash)
@@ -182,10 +184,12 @@ function restoreHistory(
 }
 
 function restoreCounts(
-  { run, restarts, backoff, outOfMemory, retries = Infinity }: ReportedState,
+  reported: ReportedState,
   containers: readonly OwnedContainer[],
   desired: DesiredUnit,
+  nowMs: number,
 ): UnitHistory {
+  const { run, restarts, backoff, outOfMemory, retries = Infinity } = reported
   const history = { ...newHistory(desired), restarts, isOutOfMemory: outOfMemory === true }
   if (backoff === undefined || retries < (desired.retries ?? 0)) return history
   const exited = containers.filter((each) => hasExited(each) && !isDoneHook(each))
@@ -202,7 +206,33 @@ function restoreCounts(
     stoppedOnPurpose: isBeingStarted({ run })
       ? exited.filter(({ owner }) => owner.restarts < restarts).map(({ id }) => id)
       : [],
+    ...restoreFailure(reported, containers, nowMs),
   }
+}
+
+/** A failure that the reported counts include, and that no container's exit describes. Its pause begins again. */
+function restoreFailure(
+  { run, containerId, message, crashLoop }: ReportedState,
+  containers: readonly OwnedContainer[],
+  atMs: number,
+): Partial<UnitHistory> {
+  if (run.state === 'stopping' && run.cause === 'unhealthy') {
+    const output = containers.find(({ id }) => id === containerId)?.health?.output ?? ''
+    return {
+      lastRun: { result: { kind: 'unhealthy', output }, atMs, isStopping: true },
+      stoppedOnPurpose: [containerId],
+    }
+  }
+  if (run.state !== 'failed-to-start' || run.next !== 'restart') return {}
+  const result: RunResult = {
+    kind: 'start-failed',
+    timedOut: false,
+    isImageFailure: run.step === 'pull' || crashLoop === 'image',
+    fault: run.fault,
+    message,
+    reportedRun: run,
+  }
+  return { lastRun: { result, atMs } }
 }
 
 /**

@@ -78,6 +78,9 @@ const restartsAfter: Readonly<Record<RestartPolicy, readonly ResultClass[]>> = {
 export const isFailedPull = (result: RunResult): boolean =>
   result.kind === 'start-failed' && result.isImageFailure && !result.timedOut
 
+export const reportedRunOf = (result: RunResult): Run | undefined =>
+  result.kind === 'start-failed' ? result.reportedRun : undefined
+
 /** A restart speaks against the unit's file. Another pull does not, nor does another try on a broken machine. */
 export const countsAsRestart = (result: RunResult): boolean =>
   !isFailedPull(result) && !(result.kind === 'start-failed' && result.fault === 'machine')
@@ -96,6 +99,7 @@ export const shouldRestart = (
 ): boolean =>
   isFailedPull(result) ||
   result.kind === 'unhealthy' ||
+  reportedRunOf(result) !== undefined ||
   restartsAfter[restart].includes(classOf(result, ignoreFailure))
 
 /** Whether the run counts as failed. `ignoreFailure`: `ExecStart=` has a `-` before its command. */
@@ -115,6 +119,7 @@ export const remainsActive = (
 export function endOfRun(result: RunResult, rules: UnitRules): Run {
   const next = shouldRestart(result, rules) ? 'restart' : 'end'
   if (result.kind === 'start-failed') {
+    if (result.reportedRun !== undefined) return result.reportedRun
     const step = result.hook === undefined ? 'command' : 'pre-start'
     return {
       state: 'failed-to-start',

@@ -153,6 +153,8 @@ export interface StartFailure {
   /** It was the container of this pre-start hook that did not start. */
   readonly hook?: HookId
   readonly message: string
+  /** The previous agent process reported this state, and was to start the unit again. `message` is its whole text. */
+  readonly reportedRun?: Run
 }
 
 /** Why the next run cannot replace the old container yet. */
@@ -306,6 +308,8 @@ export type ReportedState = Pick<
   | 'backoff'
   | 'outOfMemory'
   | 'retries'
+  | 'crashLoop'
+  | 'message'
 >
 
 export interface ReconcileInput {

@@ -15,6 +15,7 @@ import {
   isFailedHook,
   isFailedPull,
   remainsActive,
+  reportedRunOf,
 } from './restart.ts'
 import type {
   DesiredUnit,
@@ -253,6 +254,7 @@ export function restarting(
     // There is no outlook, because this machine alone does not decide about the next try.
     return { ...unitState, crashLoop: isImageFailure ? 'image' : 'run' }
   }
+  if (reportedRunOf(result) !== undefined) return unitState
   // The outlook has no exact delay, so that it does not change with every reconciliation.
   const outlook = `${isFailedPull(result) ? 'pulled' : 'starts'} again${inMs >= 1000 ? ' after a pause' : ''}`
   return { ...unitState, outlook }

@@ -92,7 +92,8 @@ export class TestMachine {
       [...(reported ? (this.lastResult?.unitStates ?? []) : [])].flatMap(([name, unitState]) => {
         const { generation, hash } = this.#desired.get(name) ?? {}
         if (generation === undefined || hash === undefined) return []
-        return [[name, { ...unitState, generation, hash, bootId }] as const]
+        const message = this.message(name) ?? ''
+        return [[name, { ...unitState, message, generation, hash, bootId }] as const]
       }),
     )
     this.history = new Map()

@@ -211,6 +211,23 @@ t.test('restarts of the agent neither forget a failure nor count it twice', asyn
   )
 })
 
+t.test('the pause after a failed start outlasts a restart of the agent', async (t) => {
+  for (const isImageFailure of [false, true]) {
+    const machine = new TestMachine()
+    const shown = () => [machine.state('web.service'), machine.message('web.service')]
+    machine.place('web.service', { rules: { restart: 'always' } })
+    machine.reconcile()
+    for (let at = 0; at < 3; at += 1) machine.failStart('web.service', 'refused', isImageFailure)
+    machine.reconcile()
+    const before = shown()
+    machine.restartAgent()
+    t.same(machine.reconcile(), [])
+    t.same(shown(), before)
+    machine.nowMs += 400
+    t.same(summarize(machine.reconcile()), ['start web.service'])
+  }
+})
+
 t.test('an ended unit stays ended after an agent restart', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service')

@@ -136,3 +136,16 @@ t.test(
 t.test('without RestartUnhealthy=, an unhealthy container keeps running', async (t) => {
   t.same(startWeb({ restartsUnhealthy: false }).applyHealth('healthy', 'unhealthy'), [])
 })
+
+t.test('a restart of the agent during the stop counts the failure once', async (t) => {
+  for (const hasExited of [false, true]) {
+    const { machine, setHealthOfAll, applyHealth, state } = startWeb()
+    applyHealth('healthy', 'unhealthy', 'healthy')
+    setHealthOfAll('unhealthy')
+    machine.reconcile()
+    machine.restartAgent()
+    if (hasExited) machine.exit(machine.idOf('web.service'), 143)
+    applyHealth('unhealthy')
+    t.has(state(), { run: runs.running, restarts: 2, backoff: { shortRuns: 2, failures: 2 } })
+  }
+})
