@@ -41,7 +41,7 @@ export class AddressBook {
     setNewest(this.#lastSeenAddresses, machine, host, machinesMax)
   }
 
-  /** Call this when a connection that this node opened has reached the machine. */
+  /** Call this when the machine has answered a connection or a kernel probe of this node. */
   setReached(machine: string): void {
     if (this.#reached.size < machinesMax) this.#reached.add(machine)
   }
@@ -52,8 +52,8 @@ export class AddressBook {
   }
 
   /**
-   * Whether this process has opened a connection to the machine. Incoming connections do not count, because a machine
-   * whose port is blocked can still make them.
+   * Whether the machine has answered a connection or a probe of this process. Incoming connections do not count, because
+   * a machine whose port is blocked can still make them.
    */
   hasReached(machine: string): boolean {
     return this.#reached.has(machine)

@@ -216,16 +216,16 @@ export class PeerConnections {
 
   /**
    * Whether the kernel of `machine` answers at one of its addresses. Undefined if it does not answer and this node has
-   * never reached the machine, because silence then proves nothing.
+   * never reached the machine, because silence then proves nothing. A local error does not count as silence.
    */
   async probeKernel(machine: string): Promise<boolean | undefined> {
     const { addresses, streams } = this.#options
     const responses = addresses
       .addressesOf(machine)
       .map((address) => streams.answersTcp(address, kernelProbeTimeoutMs))
-    const hasAnswered = (await Promise.all(responses)).includes(true)
-    if (hasAnswered) addresses.setReached(machine)
-    return addresses.hasReached(machine) ? hasAnswered : undefined
+    const answers = await Promise.all(responses)
+    if (answers.includes(true)) addresses.setReached(machine)
+    return addresses.hasReached(machine) ? answers.some((answer) => answer !== false) : undefined
   }
 
   /**

@@ -7,16 +7,16 @@ import type { StreamAddress } from '../../ports/network/streams.ts'
  * faster retry.
  */
 const attempts = 3
-/**
- * These errors mean that no host responded. Any other error, such as a refused connection, counts as a response.
- */
+/** These errors mean that the host has responded. */
+const responseCodes: ReadonlySet<string> = new Set(['ECONNREFUSED', 'ECONNRESET'])
+/** These errors mean that no host responded. Any other error, such as EMFILE, says nothing about the host. */
 const noResponseCodes: ReadonlySet<string> = new Set(['EHOSTUNREACH', 'EHOSTDOWN', 'ETIMEDOUT'])
 
-export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boolean> {
+export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boolean | undefined> {
   return new Promise((resolve) => {
     const sockets: Socket[] = []
     const timers: NodeJS.Timeout[] = []
-    const finish = (isReachable: boolean): void => {
+    const finish = (isReachable: boolean | undefined): void => {
       for (const timer of timers) clearTimeout(timer)
       for (const socket of sockets) socket.destroy()
       resolve(isReachable)
@@ -25,8 +25,9 @@ export function probeKernel(to: StreamAddress, timeoutMs: number): Promise<boole
       // `unref` lets this process end without waiting for a response.
       const socket = connect({ host: to.host, port: to.port }).unref()
       socket.once('connect', () => finish(true))
-      socket.on('error', (error: NodeJS.ErrnoException) => {
-        if (!noResponseCodes.has(error.code ?? '')) finish(true)
+      socket.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
+        if (responseCodes.has(code)) finish(true)
+        else if (!noResponseCodes.has(code)) finish(undefined)
       })
       sockets.push(socket)
     }

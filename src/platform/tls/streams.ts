@@ -234,7 +234,7 @@ class NodeTlsStreams implements TlsStreams {
     })
   }
 
-  answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean> {
+  answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean | undefined> {
     return probeKernel(to, timeoutMs)
   }
 

@@ -12,9 +12,9 @@ export interface Streams {
   /**
    * Whether the kernel at `to` responds to a TCP connection attempt, even with a refusal. A kernel responds
    * even while its processes are hung; a machine without power or network does not. Takes `timeoutMs` at
-   * most. Resolves with true when this machine cannot tell.
+   * most. Resolves with undefined when this machine cannot tell, as after a local error.
    */
-  answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean>
+  answersTcp(to: StreamAddress, timeoutMs: number): Promise<boolean | undefined>
 }
 
 /** All streams between this process and its peers. */

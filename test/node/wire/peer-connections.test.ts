@@ -50,6 +50,7 @@ async function connectPeers(options: {
   dial: () => Promise<HandshakeResult>
   acceptedStreams: HandshakeResult[]
   time: SimulatedTime
+  client: PeerConnections
 }> {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())
@@ -94,7 +95,7 @@ async function connectPeers(options: {
   await time.runUntilSettled(server.listen(address), 100)
   const dial = (): Promise<HandshakeResult> =>
     time.runUntilSettled(client.raftStreamTo(a, 'control', memberId(1)), 5000)
-  return { dial, acceptedStreams, time }
+  return { dial, acceptedStreams, time, client }
 }
 
 t.test('a machine may connect under the member id that is assigned to it', async (t) => {
@@ -125,4 +126,13 @@ t.test('an unknown member is accepted, because its record may not have arrived y
   const { dial, acceptedStreams } = await connectPeers({ claims: 9, known: new Map([[1, a]]) })
   await dial()
   t.equal(acceptedStreams.length, 1)
+})
+
+t.test('a local error of a probe is neither silence nor an answer to remember', async (t) => {
+  const { client } = await connectPeers({ claims: 2, known: new Map() })
+  const responses = [undefined, false, true, undefined, false]
+  t.capture(SimulatedStreams.prototype, 'answersTcp', async () => responses.shift())
+  const results = []
+  while (responses.length > 0) results.push(await client.probeKernel(a))
+  t.strictSame(results, [undefined, undefined, true, true, false])
 })
