@@ -478,10 +478,11 @@ export class Agent {
       floatingSubnets: () => this.floatingAddresses.subnets,
       engineInfo: () => this.#engineInfo,
       encryption: () => this.#resources.addresses.machineOverlay.encryption,
-      // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
-      // be near.
-      onRegistered: () => this.#heartbeatLoop.sendSoon(),
-      onBootRecorded: () => this.#resources.addresses.machineOverlay.onBootRecorded(),
+      onRegistered: (outcome) => {
+        // Heartbeats are acknowledged only after the registration, and the fencer's deadline may be near.
+        if (outcome === 'written') this.#heartbeatLoop.sendSoon()
+        this.#resources.addresses.machineOverlay.onBootRecorded()
+      },
     })
   }
 

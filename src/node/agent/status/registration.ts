@@ -20,9 +20,8 @@ type RegistrationOptions = AgentOptions &
     readonly engineInfo: () => EngineInfo | undefined
     readonly encryption: () => MachineFacts['encryption']
     readonly floatingSubnets: () => readonly string[]
-    readonly onRegistered: () => void
     /** The record has the id of this boot, whether it had to be written or not. */
-    readonly onBootRecorded: () => void
+    readonly onRegistered: (outcome: 'written' | 'unchanged') => void
   }
 
 export class Registration {
@@ -59,9 +58,8 @@ export class Registration {
         const { log, machineId } = this.#options
         // The system image keeps the last line with a `machineStatus` on its screen.
         log.info('this machine is registered as ready', { machineId, machineStatus: 'ready' })
-        this.#options.onRegistered()
       }
-      if (outcome === 'written' || outcome === 'unchanged') this.#options.onBootRecorded()
+      if (outcome === 'written' || outcome === 'unchanged') this.#options.onRegistered(outcome)
       if (outcome === 'left') await this.#pauseAfterLeaving()
       return outcome !== 'conflict'
     })

@@ -1,4 +1,4 @@
-/** The controller runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
+/** Runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
