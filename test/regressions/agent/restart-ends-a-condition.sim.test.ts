@@ -2,6 +2,7 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { alerts, serviceStatuses } from '../../../src/core/records/keyspace.ts'
+import { replaceFile } from '../../../src/ports/files/disk.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages, startWithOneVoter } from '../../sim/helpers/cluster-helpers.ts'
 import { startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
@@ -134,6 +135,23 @@ t.test('the wait for an engine that fails again and again grows across restarts'
     JSON.stringify(cluster.records.machines.values).includes('has answered for 20 s')
   t.ok(await cluster.runUntil(isOnTrial, 30_000))
   t.ok(await gets(''))
+})
+
+t.test('an outdated file of failures brings no condition back', async (t) => {
+  const { cluster, machine, gets } = await startPair()
+  const path = 'engine-failures.json'
+  machine.engine.hang()
+  t.ok(await gets('EngineReady'))
+  await cluster.runFor(1000)
+  const outdated = machine.disk.contentOf(path).slice()
+  machine.engine.resume()
+  t.ok(await gets(''))
+  const before = await eventMessages(cluster, 'machine.condition')
+  machine.crash()
+  await cluster.time.runUntilSettled(replaceFile(machine.disk.mount(), path, outdated), 1000)
+  machine.start()
+  await cluster.runFor(8000)
+  t.same(await eventMessages(cluster, 'machine.condition'), before)
 })
 
 t.test('a foreign DHCP server stays reported until the boot link is open', async (t) => {

@@ -6,6 +6,7 @@ import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-s
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import { loopbackResolverOf } from '../../../base/network/overlay.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import { usableNameServers } from '../../../core/conditions/name-servers-outdated.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import {
@@ -31,7 +32,7 @@ import type { Host } from '../../../ports/host/host.ts'
 import type { Networks } from '../../../ports/engine/networks.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { readNameServers } from '../name-servers.ts'
-import { AddressFile } from './address-file.ts'
+import { type AddressFile, addressFile, addressFileContent } from './address-file.ts'
 import { LocalNetworks } from './local-networks.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
@@ -89,7 +90,7 @@ export class UnitAddresses {
 
   constructor(options: UnitAddressesOptions) {
     this.#options = options
-    this.#file = new AddressFile(options.disk, options.log)
+    this.#file = addressFile(options.disk, options.log)
     this.#startedMs = options.clock.monotonicMs()
     this.#view = {
       ...emptyView(options.machineId),
@@ -186,8 +187,7 @@ export class UnitAddresses {
     const applied = this.localNetworks.untilApplied(request.networks).catch((error: unknown) => {
       throw new StartNotAllowed(`it waits for the overlay network: ${describeError(error)}`)
     })
-    const saved = this.#file.write(() => this.#heldUses().filter((use) => use.unit !== ''))
-    await Promise.all([created, applied, saved])
+    await Promise.all([created, applied, this.#storeOwner(unit, address)])
     // The name server of the overlay gives an internal container a final answer for every name.
     const others = isInternal
       ? []
@@ -263,17 +263,36 @@ export class UnitAddresses {
 
   /** Only the service that had an address last can have it again at once. */
   async #quarantineEarlierAddresses(releasedMs: number): Promise<void> {
-    const [all, owners] = await Promise.all([this.#options.networks.list(), this.#file.read()])
+    const [all, stored] = await Promise.all([this.#options.networks.list(), this.#file.read()])
     if (this.#startedMs === undefined) return
     this.#startedMs = undefined
     const bridges = all.flatMap(({ name }) => bridgeOfNetwork(name) ?? [])
     const existing = new Set(bridges.map(({ address }) => address))
-    const known = owners
+    const known = (stored?.owners ?? [])
       .filter(({ address }) => existing.has(bridgeAddressOf(address)))
       .map((each) => ({ ...each, project: undefined, hasRun: true, releasedMs }))
     const unknown = bridges.flatMap(({ address }) => unknownUsesOf(address, releasedMs))
     for (const use of [...known, ...unknown])
       if (!this.#uses.has(use.address)) this.#uses.set(use.address, use)
+  }
+
+  /**
+   * A read-only disk keeps the old file, whose owners get their addresses at once after a reboot. So no other service may
+   * have these addresses. Rejects with `StartNotAllowed` for such an address, and the next try gets another one.
+   */
+  async #storeOwner(unit: UnitName, address: string): Promise<void> {
+    if (await this.#file.write(() => addressFileContent(this.#heldUses()))) return
+    const owners = (await this.#file.read())?.owners ?? []
+    const owner = owners.find((each) => each.address === address)
+    if (owner === undefined || serviceOf(owner.unit) === serviceOf(unit)) return
+    const releasedMs = this.#options.clock.monotonicMs()
+    const held = new Set(this.#heldUses().map((use) => use.address))
+    for (const each of owners) {
+      if (each === owner || !held.has(each.address))
+        this.#uses.set(each.address, { ...each, project: undefined, hasRun: true, releasedMs })
+    }
+    this.#reserved.delete(unit)
+    throw new StartNotAllowed('it waits for another address: the state directory cannot be written')
   }
 
   #reserve(

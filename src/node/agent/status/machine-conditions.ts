@@ -164,8 +164,10 @@ export class MachineConditions {
     if (added.length === 0) return
     const known = [...this.#active, ...added]
     this.#active = known
-    if (findCondition(added, 'EngineReady') && this.#engine.failures === 0)
-      this.#engine = initialEngineState(added)
+    if (findCondition(added, 'EngineReady') && this.#engine.isReady) {
+      const { failures } = this.#engine
+      this.#engine = { ...initialEngineState(added), failures, hasStarted: failures > 0 }
+    }
     this.#engineDiskPressure = initialDiskState(known)
     // The record does not say which of the two disks is filling up.
     this.#diskFillingUp.engine = initialFillingState(known)
@@ -186,7 +188,8 @@ export class MachineConditions {
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     this.#sleeper = new Sleeper(this.#options.clock, signal)
-    this.#engine = (await this.#options.engineFailures.read()) ?? this.#engine
+    const saved = await this.#options.engineFailures.read()
+    if (saved !== undefined) this.#engine = { ...this.#engine, ...saved, hasStarted: true }
     while (!signal.aborted) {
       const isSteady = await this.#check()
       await this.#sleeper.sleep(isSteady ? engineProbeEveryMs : engineRetryProbeMs)
@@ -253,10 +256,10 @@ export class MachineConditions {
 
   #updateEngine(probe: EngineProbe): void {
     const { name, engineFailures } = this.#options
-    const { hasStarted, condition } = this.#engine
+    const { hasStarted, isReady } = this.#engine
     this.#engine = updateEngineState(this.#engine, probe, name)
-    if (hasStarted && condition?.reason !== this.#engine.condition?.reason)
-      void engineFailures.write(this.#engine)
+    if (hasStarted && isReady !== this.#engine.isReady)
+      void engineFailures.write(this.#engine.failures)
   }
 
   /** A condition that cannot be measured keeps its previous state. */

@@ -191,6 +191,34 @@ t.test(
   },
 )
 
+t.test('no other service gets an address that a read-only disk keeps for its owner', async (t) => {
+  const { cluster, worker, runUntil } = await startShop()
+  const kept = addressOf(worker, 'app')
+  worker.crash()
+  const mount = worker.disk.mount.bind(worker.disk)
+  worker.disk.mount = () => {
+    const disk = mount()
+    const remove = disk.remove.bind(disk)
+    // A replacement begins with a removal too.
+    disk.remove = (path) =>
+      path.startsWith('overlay-addresses') ? Promise.reject(new Error('EROFS')) : remove(path)
+    return disk
+  }
+  worker.start()
+  await setDesiredState(cluster, 'app.service', 'loaded')
+  await cluster.runFor(140_000)
+  const others = ['a', 'b', 'c', 'd']
+  for (const name of others)
+    await startUnit(
+      cluster,
+      `${name}.service`,
+      unitFile(`MachineID=${worker.id}\nOverlayNetwork=shop`),
+    )
+  const addresses = () => others.map((name) => addressOf(worker, name))
+  t.ok(await runUntil(() => !addresses().includes('none')))
+  t.notOk(addresses().includes(kept))
+})
+
 t.test('a container that restarts after a change of the range stays reachable', async (t) => {
   const { cluster, voter, worker, backends, runUntil } = await startShop()
   await setDesiredState(cluster, 'app.service', 'loaded')
