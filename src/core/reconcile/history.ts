@@ -14,6 +14,7 @@ import {
 } from '../../base/units/run.ts'
 import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
 import {
+  describeFailedCheck,
   hookRetryMsMin,
   isFailedHook,
   isFailedRun,
@@ -219,10 +220,18 @@ function restoreFailure(
   if (run.state === 'stopping' && run.cause === 'unhealthy') {
     const output = containers.find(({ id }) => id === containerId)?.health?.output ?? ''
     return {
-      lastRun: { result: { kind: 'unhealthy', output }, atMs, isStopping: true },
+      lastRun: {
+        result: { kind: 'unhealthy', message: describeFailedCheck(output) },
+        atMs,
+        isStopping: true,
+      },
       stoppedOnPurpose: [containerId],
     }
   }
+  if (run.state === 'exited' && run.cause === 'unhealthy')
+    return { lastRun: { result: { kind: 'unhealthy', message, reportedRun: run }, atMs } }
+  if (run.state === 'exited' && run.cause === 'vanished' && run.next === 'restart')
+    return { lastRun: { result: { kind: 'vanished', containerId }, atMs } }
   if (run.state !== 'failed-to-start' || run.next !== 'restart') return {}
   const result: RunResult = {
     kind: 'start-failed',
@@ -373,7 +382,10 @@ function endIfUnhealthy(
     const { replaceAtMs = nowMs + unhealthyBackoffMs(unhealthyRuns) } = running
     if (nowMs < replaceAtMs) return { ...history, running: { ...running, replaceAtMs } }
   }
-  const result: RunResult = { kind: 'unhealthy', output: current.health.output }
+  const result: RunResult = {
+    kind: 'unhealthy',
+    message: describeFailedCheck(current.health.output),
+  }
   const ended = recordRun(
     history,
     { result, ranMs: runLengthMs(undefined, history, nowMs) },

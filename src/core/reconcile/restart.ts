@@ -79,7 +79,7 @@ export const isFailedPull = (result: RunResult): boolean =>
   result.kind === 'start-failed' && result.isImageFailure && !result.timedOut
 
 export const reportedRunOf = (result: RunResult): Run | undefined =>
-  result.kind === 'start-failed' ? result.reportedRun : undefined
+  result.kind === 'start-failed' || result.kind === 'unhealthy' ? result.reportedRun : undefined
 
 /** A restart speaks against the unit's file. Another pull does not, nor does another try on a broken machine. */
 export const countsAsRestart = (result: RunResult): boolean =>
@@ -201,7 +201,7 @@ export function describeRunResult(result: RunResult): string {
     case 'vanished':
       return 'another program removed its container'
     case 'unhealthy':
-      return describeFailedCheck(result.output)
+      return result.message
     case 'start-failed':
       return result.hook ? hookFailureMessage(result.hook, result.message) : result.message
     default:

@@ -135,8 +135,8 @@ export type RunResult =
     }
   /** The container was removed, but not by the agent. */
   | { readonly kind: 'vanished'; readonly containerId: string }
-  /** The agent stops the container because of `RestartUnhealthy=`. `output` is the health check's output. */
-  | { readonly kind: 'unhealthy'; readonly output: string }
+  /** The agent stops the container because of `RestartUnhealthy=`. */
+  | ({ readonly kind: 'unhealthy' } & Pick<StartFailure, 'message' | 'reportedRun'>)
   | ({ readonly kind: 'start-failed' } & StartFailure)
 
 export interface HookFailure {

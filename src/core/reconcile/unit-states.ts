@@ -75,9 +75,12 @@ function commonFields({
   if (history === undefined) return { restarts: 0 }
   const { restarts, shortRuns, failures, unhealthyRuns, isOutOfMemory } = history
   const hasTriedAgain = restarts > 0 || shortRuns > 1
+  // These ends leave no container from which the next agent could count them.
+  const end = history.lastRun?.result.kind
+  const needsCounts = hasTriedAgain || end === 'unhealthy' || end === 'vanished'
   return {
     restarts,
-    ...(hasTriedAgain && { backoff: { shortRuns, failures, unhealthyRuns } }),
+    ...(needsCounts && { backoff: { shortRuns, failures, unhealthyRuns } }),
     ...(isOutOfMemory && { outOfMemory: true }),
   }
 }

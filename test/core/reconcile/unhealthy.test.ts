@@ -149,3 +149,21 @@ t.test('a restart of the agent during the stop counts the failure once', async (
     t.has(state(), { run: runs.running, restarts: 2, backoff: { shortRuns: 2, failures: 2 } })
   }
 })
+
+t.test('the pause after a container is gone outlasts a restart of the agent', async (t) => {
+  for (const cause of ['unhealthy', 'vanished']) {
+    const { machine, setHealthOfAll, applyHealth, state } = startWeb({ restart: 'always' })
+    applyHealth('healthy')
+    if (cause === 'unhealthy') setHealthOfAll('unhealthy')
+    else machine.containers = []
+    machine.settle()
+    const shown = () => [state()?.run, machine.message('web.service')]
+    const before = shown()
+    t.has(state(), { run: { state: 'exited', cause } })
+    machine.restartAgent()
+    t.same(machine.settle(), [], cause)
+    t.same(shown(), before)
+    t.same(applyHealth('starting'), ['start'])
+    t.has(state(), { restarts: 1, backoff: { shortRuns: 1, failures: 1 } })
+  }
+})

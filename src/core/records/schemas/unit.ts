@@ -279,7 +279,7 @@ export const unitStateSchema = Type.Object({
   restarts: count,
   /** When the last of these restarts began. */
   restartedMs: Type.Optional(timeMs),
-  /** For the node's next process; see `UnitHistory`. Absent before the second attempt to run. */
+  /** For the node's next process; see `UnitHistory`. Absent until a second attempt to run, or an end that removes the container. */
   backoff: Type.Optional(Type.Object({ shortRuns: count, failures: count, unhealthyRuns: count })),
   /** Only for display: why the unit is not running or not healthy. May be empty. */
   message: text,
