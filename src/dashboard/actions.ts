@@ -2,7 +2,6 @@
  * The actions that a user can run from the dashboard. Each action calls the same API as the CLI command of the same
  * name.
  */
-import { shortNameOf } from '../base/units/container-name.ts'
 import type {
   BootsPage,
   History,
@@ -25,7 +24,7 @@ interface Revision {
 const unitPath = (name: string): string => `/v1/units/${encodeURIComponent(name)}`
 const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`
 const unitsText = (names: readonly string[]): string =>
-  names.length === 1 ? shortNameOf(String(names[0])) : countText(names.length, 'unit')
+  names.length === 1 ? String(names[0]) : countText(names.length, 'unit')
 
 /** Stops at the first failure. The error says how many units were already changed. */
 async function forEachUnit(
@@ -34,7 +33,7 @@ async function forEachUnit(
 ): Promise<void> {
   for (const [done, name] of names.entries()) {
     await change(name).catch((error: Error) => {
-      const progress = ` ${done} of ${names.length} units were changed before ${shortNameOf(name)}.`
+      const progress = ` ${done} of ${names.length} units were changed before ${name}.`
       throw new Error(`${error.message}${done === 0 ? '' : progress}`)
     })
   }
@@ -143,16 +142,15 @@ export function scaleTemplate(template: string, targets: Targets, count: number)
   const launched = new Set(launchedOf(targets))
   const missing = instancesOf(template, count).filter((unit) => !launched.has(unit))
   const surplus = instancesOf(template, instanceCount(template, targets) ?? 0).slice(count)
-  const name = shortNameOf(template)
   const text =
     surplus.length > 0 ? `This stops ${unitsText(surplus)}.` : `This starts ${unitsText(missing)}.`
   return {
     label: 'Scale',
-    question: { title: `Scale ${name} to ${count}?`, text },
+    question: { title: `Scale ${template} to ${count}?`, text },
     run: async (api) => {
       await forEachUnit(missing, (unit) => api('PUT', unitPath(unit), { desired: 'launched' }))
       await forEachUnit(surplus, (unit) => setDesired(api, unit, 'inactive'))
-      return `The cluster scales ${name} to ${countText(count, 'instance')}.`
+      return `The cluster scales ${template} to ${countText(count, 'instance')}.`
     },
   }
 }
@@ -194,24 +192,23 @@ export function rollBack(
   { of, name, revisions }: History,
   { number, outcome }: RevisionItem,
 ): Action {
-  const title = of === 'projects' ? name : shortNameOf(name)
   const text = `${of === 'projects' ? 'All services of the project are' : 'Its units are'} deployed as they were then. The data in volumes does not change.`
   const warning = `This revision ${outcome === 'failed' ? 'has failed' : 'has never become ready'}.`
   return {
     ...(outcome === 'succeeded'
       ? {
           label: 'Roll back',
-          question: { title: `Roll ${title} back to revision ${number}?`, text },
+          question: { title: `Roll ${name} back to revision ${number}?`, text },
         }
       : {
           label: 'Retry',
           isRisky: true,
-          question: { title: `Retry revision ${number} of ${title}?`, text: `${warning} ${text}` },
+          question: { title: `Retry revision ${number} of ${name}?`, text: `${warning} ${text}` },
         }),
     run: async (api) => {
       const body = { to: number, basedOn: revisions[0]?.number }
       await api('POST', `/v1/${of}/${encodeURIComponent(name)}/rollback`, body)
-      return `The cluster deploys revision ${number} of ${title} again.`
+      return `The cluster deploys revision ${number} of ${name} again.`
     },
   }
 }

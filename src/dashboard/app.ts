@@ -2,8 +2,8 @@
 import { h } from 'preact'
 import { useContext, useMemo } from 'preact/hooks'
 import type { PageChrome, PageName, Screen, View } from '../node/api/dashboard/views.ts'
-import { type Browser, InBrowser, Now, CurrentPage } from './context.ts'
-import { durationText, nameOf, numberText, urlOf } from './format.ts'
+import { type Browser, InBrowser, Now, CurrentPage, ProjectServices } from './context.ts'
+import { durationText, nameOf, numberText, printed, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 import { applicationsPage, projectPage } from './pages/applications.ts'
 import { clusterPage } from './pages/cluster.ts'
@@ -35,11 +35,13 @@ const tabOf = (name: PageName): Tab => {
   return name
 }
 
-export function titleOf({ name, view: { page } }: Screen): string {
+export function titleOf({ name, view: { page, frame } }: Screen): string {
   if (page.kind === 'machine') return `${page.machine.name} · Jangada`
   if (page.kind === 'job') return `${page.job.name} · Jangada`
   if (page.kind === 'project') return `${page.project.name} · Jangada`
-  return `${page.kind === 'unit' ? nameOf(page.service) : tabs[tabOf(name)]} · Jangada`
+  if (page.kind === 'unit')
+    return `${printed(nameOf(page.service), frame.projectServices)} · Jangada`
+  return `${tabs[tabOf(name)]} · Jangada`
 }
 
 export function App({ screen, browser }: { screen: Screen; browser?: Browser }): Markup {
@@ -65,7 +67,11 @@ function Layout({ view, viewer }: Pick<Screen, 'view' | 'viewer'>): Markup {
       h(Tabs, frame),
       h(Session, { scope: frame.scope, viewer }),
     ),
-    main({ id: 'main' }, h(Warning, frame), page),
+    main(
+      { id: 'main' },
+      h(Warning, frame),
+      h(ProjectServices.Provider, { value: frame.projectServices }, page),
+    ),
     footer(
       frame.node !== '' &&
         `Cluster ${frame.cluster.slice(0, 8)} · served by ${frame.node} · version ${frame.version} · `,

@@ -10,6 +10,9 @@ export const CurrentPage = createContext<Pick<Screen, 'name' | 'query'>>({
 /** The time of the node, in milliseconds since 1970. The browser's own clock may be wrong. */
 export const Now = createContext(0)
 
+/** See `PageChrome.projectServices`. */
+export const ProjectServices = createContext<readonly string[]>([])
+
 export interface LogLine {
   /** Increases with each line. */
   readonly id: number

@@ -1,10 +1,9 @@
 /** Numbers, sizes, times and links as the pages show them. */
-import { shortNameOf } from '../base/units/container-name.ts'
 import { nameInProject } from '../base/units/projects.ts'
 import { serviceOf } from '../base/units/services.ts'
 import { type Graph, type PageName, pagePaths } from '../node/api/dashboard/views.ts'
 import type { HealthCounts, PageQuery, ServiceItem } from '../node/api/dashboard/views.ts'
-import { withContainerNames } from '../base/units/shown-names.ts'
+import { shownText } from '../base/units/shown-names.ts'
 
 /**
  * Adds thousands separators: `50,000`. The server and every browser must render the same text, so this does not use the
@@ -67,13 +66,17 @@ export function longDurationText(ms: number): string {
 export function sentence(text: string): string {
   // A name such as `n2` or `web.service` stays as it is.
   const capitalized = text.replace(/^[a-z](?=[a-z]*[ :])/, (letter) => letter.toUpperCase())
-  return withContainerNames(/(^|[.?])$/.test(text) ? capitalized : `${capitalized}.`)
+  return /(^|[.?])$/.test(text) ? capitalized : `${capitalized}.`
 }
 
-/** `shop` for a project, `shop / web` for its service, and `shop-web-1` for a container. */
+/** Prints the names in a text as the CLI does. `projectServices` comes from the view. */
+export const printed = (text: string, projectServices: readonly string[]): string =>
+  shownText(text, (unit) => projectServices.includes(serviceOf(unit)))
+
+/** `shop / web` for the service of a project. Other names stay as they are. */
 export const nameOf = ({ name, project }: Pick<ServiceItem, 'name' | 'project'>): string =>
   project === null || project === name || serviceOf(name) !== name
-    ? shortNameOf(name)
+    ? name
     : `${project} / ${nameInProject(project, name)}`
 
 type LooseQuery = { readonly [Field in keyof PageQuery]?: PageQuery[Field] | undefined }

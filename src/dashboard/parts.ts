@@ -1,13 +1,12 @@
 /** The components that the pages share. */
 import { type ComponentChild, Fragment, h } from 'preact'
 import { useContext } from 'preact/hooks'
-import { shortNameOf } from '../base/units/container-name.ts'
+import { containerNameOf } from '../base/units/container-name.ts'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
 import type { MachineLink, PageChrome, Paged } from '../node/api/dashboard/views.ts'
-import { type Action, InBrowser, Now, CurrentPage } from './context.ts'
-import { countText, durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
+import { type Action, InBrowser, Now, CurrentPage, ProjectServices } from './context.ts'
+import { countText, durationText, numberText, printed, sentence, sumOf, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
-import { withContainerNames } from '../base/units/shown-names.ts'
 
 const { a, button, dd, div, dl, dt, form, h1, h2, header, i, input, label, li, nav } = tags
 const { ol, p, section, span, table, tbody, td, th, thead, time, tr } = tags
@@ -24,9 +23,21 @@ export const prose = (text: string): ComponentChild[] =>
     return /[-–]/.test(word) ? span({ class: 'word' }, word) : word
   })
 
+export function usePrinter(): (text: string) => string {
+  const projectServices = useContext(ProjectServices)
+  return (text) => printed(text, projectServices)
+}
+
+const Shown = ({ text }: { text: string }): Markup => join(usePrinter()(text))
+const ShownProse = ({ text }: { text: string }): Markup => join(prose(usePrinter()(text)))
+
+/** A text that may name units. */
+export const shown = (text: string): Markup => h(Shown, { text })
+export const shownProse = (text: string): Markup => h(ShownProse, { text })
+
 /** A message of the cluster, below the thing that it explains. */
 export const note = (message: string): Markup | false =>
-  message !== '' && span({ class: 'note' }, prose(sentence(message)))
+  message !== '' && span({ class: 'note' }, shownProse(sentence(message)))
 
 export const mayAct = ({ scope }: PageChrome): boolean => scope === 'deploy' || scope === 'admin'
 
@@ -40,10 +51,11 @@ export const linkTo = (
   page: 'machine' | 'project' | 'unit' | 'job',
   name: string,
   text = name,
-): Markup => a({ class: 'label', href: urlOf(page, { name }) }, text)
+): Markup =>
+  a({ class: 'label', href: urlOf(page, { name }) }, page === 'unit' ? shown(text) : text)
 export const machineLink = (machine: MachineLink | null): Markup | string =>
   machine === null ? '–' : linkTo('machine', machine.id, machine.name)
-export const unitLink = (name: string): Markup => linkTo('unit', name, shortNameOf(name))
+export const unitLink = (name: string): Markup => linkTo('unit', name)
 export const jobLink = (name: string): Markup => linkTo('job', name)
 
 function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string }): Markup {
@@ -148,14 +160,14 @@ export function listTable<Item>(
   keyOf: (item: Item) => string,
   columns: readonly (Column<Item> | false)[],
 ): Markup {
-  const shown = columns.filter((column) => column !== false)
+  const visible = columns.filter((column) => column !== false)
   return table(
-    thead(tr(shown.map(({ title, style }) => th({ scope: 'col', class: style }, title)))),
+    thead(tr(visible.map(({ title, style }) => th({ scope: 'col', class: style }, title)))),
     tbody(
       items.map((item) =>
         tr(
           { key: keyOf(item) },
-          ...shown.map(({ cell, style }) =>
+          ...visible.map(({ cell, style }) =>
             td(
               { class: style },
               [cell(item)].map((each) => (typeof each === 'string' ? prose(each) : each)),
@@ -211,10 +223,16 @@ export function Filter({
 
 export function ActionButton({ action, name }: { action: Action; name?: string }): Markup | null {
   const browser = useContext(InBrowser)
+  const print = usePrinter()
   if (browser === undefined) return null
   const onClick = (): void => browser.perform(action)
   return button(
-    { type: 'button', onClick, 'aria-label': name, class: action.isRisky && 'risky' },
+    {
+      type: 'button',
+      onClick,
+      'aria-label': name && print(name),
+      class: action.isRisky && 'risky',
+    },
     action.label,
   )
 }
@@ -231,7 +249,11 @@ export function instanceTable(
   const showsRevisions = hidden !== 'machine' && items.some(({ revision }) => revision !== null)
   return join(
     listTable(items, ({ name, machine }) => `${name} ${machine?.id}`, [
-      hidden !== 'unit' && { title: 'Name', cell: ({ name }) => unitLink(name) },
+      // Like `jangada ps`, the table lists containers.
+      hidden !== 'unit' && {
+        title: 'Name',
+        cell: ({ name }) => linkTo('unit', name, containerNameOf(name)),
+      },
       hidden !== 'machine' && { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
       { title: 'State', cell: state },
       showsRevisions && {
@@ -264,15 +286,15 @@ const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning
 /**
  * Returns the event's message, with a link on each whole word that is the name of the event's unit, job or machine.
  */
-function linkedMessage({ message, unit, job, machine }: EventItem): ComponentChild[] {
+function LinkedMessage({ message, unit, job, machine }: EventItem): Markup {
+  const print = usePrinter()
   const links = new Map([
     [machine?.name, machineLink(machine)],
-    [shortNameOf(unit), unitLink(unit)],
+    [print(unit), unitLink(unit)],
     [job, jobLink(job)],
   ])
-  return withContainerNames(message)
-    .split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/)
-    .map((word) => (word !== '' && links.get(word)) || prose(word))
+  const words = print(message).split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/)
+  return join(words.map((word) => (word !== '' && links.get(word)) || prose(word)))
 }
 
 export const eventList = (events: readonly EventItem[]): Markup =>
@@ -285,7 +307,7 @@ export const eventList = (events: readonly EventItem[]): Markup =>
             mark(severityHealth[event.severity] ?? 'off'),
             p(
               event.severity !== 'info' && span({ class: 'hidden' }, `${event.severity}: `),
-              linkedMessage(event),
+              h(LinkedMessage, event),
               event.author !== '' && span({ class: 'author' }, ` · ${event.author}`),
             ),
             age(event.atMs, ' ago'),

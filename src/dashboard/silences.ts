@@ -1,12 +1,11 @@
 /** The form that silences an alert, and the list of silences. */
 import { h } from 'preact'
 import { useContext, useState } from 'preact/hooks'
-import { shortNameOf } from '../base/units/container-name.ts'
 import type { AlertItem, Paged, SilenceItem } from '../node/api/dashboard/views.ts'
 import { type Action, InBrowser } from './context.ts'
 import { countText, longDurationText } from './format.ts'
 import { type Markup, tags } from './html.ts'
-import { ActionButton, card, join, listTable, note } from './parts.ts'
+import { ActionButton, card, join, listTable, note, shown, usePrinter } from './parts.ts'
 
 const { button, form, input, label } = tags
 
@@ -27,10 +26,12 @@ const endSilence = ({ id }: SilenceItem): Action => ({
 /** A button that opens the form. */
 export function SilenceForm({ alert }: { alert: AlertItem }): Markup | null {
   const browser = useContext(InBrowser)
+  const print = usePrinter()
   const [isOpen, setOpen] = useState(false)
   if (browser === undefined) return null
   const toggle = { type: 'button', onClick: () => setOpen(!isOpen) } as const
-  if (!isOpen) return button({ ...toggle, 'aria-label': `Silence: ${alert.message}` }, 'Silence')
+  if (!isOpen)
+    return button({ ...toggle, 'aria-label': `Silence: ${print(alert.message)}` }, 'Silence')
   const onSubmit = (event: Event & { currentTarget: HTMLFormElement }): void => {
     event.preventDefault()
     const fields = new FormData(event.currentTarget)
@@ -53,7 +54,7 @@ const focus = (field: HTMLElement | null): void => field?.focus()
 
 const matchersText = ({ matchers }: SilenceItem): string =>
   Object.entries(matchers)
-    .map(([name, value]) => `${name} ${name === 'unit' ? shortNameOf(value) : value}`)
+    .map(([name, value]) => `${name} ${value}`)
     .join(', ')
 
 export const silenceList = ({ items, total }: Paged<SilenceItem>, mayEnd: boolean): Markup =>
@@ -61,7 +62,7 @@ export const silenceList = ({ items, total }: Paged<SilenceItem>, mayEnd: boolea
     'Silences',
     total > items.length && `${items.length} of ${total}`,
     listTable(items, ({ id }) => id, [
-      { title: 'Alerts of', cell: (each) => join(matchersText(each), note(each.reason)) },
+      { title: 'Alerts of', cell: (each) => join(shown(matchersText(each)), note(each.reason)) },
       { title: 'By', style: 'optional', cell: ({ by }) => by },
       { title: 'Left', style: 'number', cell: ({ leftMs }) => longDurationText(leftMs) },
       mayEnd && {

@@ -86,7 +86,7 @@ await t.test('a user with deploy scope can stop a unit, until the user is remove
   const { page, problems } = await openWith(t, await addUser('alice', 'deploy'))
   t.equal(await sessionOf(page), 'Signed in as alice')
   await press(page, 'Stop')
-  await confirm(page, 'Stop hello-1?')
+  await confirm(page, `Stop ${unit}?`)
   await waitFor(rack, 'the container has stopped', async () => !(await isRunning()))
   await seeText(page, '1 stopped')
   const audit = await jangada(rack, 'n1', 'cluster', 'audit', '--user', 'alice')

@@ -61,7 +61,7 @@ await t.test('a template is scaled, stopped and started, and shows its logs', as
   await page.goto(`${origin}/unit?name=worker@.service`)
   await fill(page, '.scale input', '4')
   await press(page, 'Scale')
-  await confirm(page, 'Scale worker to 4?')
+  await confirm(page, 'Scale worker@.service to 4?')
   await waitForRunning('worker@', 4)
   await seeText(page, 'worker-4 checked')
   await press(page, 'Stop')

@@ -41,6 +41,13 @@ export function shownText(text: string, isInProject: (unit: string) => boolean):
   return inProject[0] === true ? withComposeKeys(named) : named
 }
 
-/** For pages. They list containers, so they also call the unit of a unit file by its container. */
-export const withContainerNames = (text: string): string =>
-  withShortNames(withReadableImages(text), () => true)
+/** The units whose names `shownText` may change. */
+export function unitsNamedIn(text: string): readonly string[] {
+  if (!text.includes('.service')) return []
+  const units: string[] = []
+  withShortNames(text, (unit) => {
+    units.push(unit)
+    return false
+  })
+  return units
+}

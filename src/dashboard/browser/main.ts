@@ -4,7 +4,7 @@ import { type JsonDelta, withDelta } from '../../base/encoding/json-delta.ts'
 import type { Screen, View } from '../../node/api/dashboard/views.ts'
 import { App, titleOf } from '../app.ts'
 import type { Browser } from '../context.ts'
-import { searchOf } from '../format.ts'
+import { printed, searchOf } from '../format.ts'
 import { request, reconnectWhileVisible } from './connection.ts'
 import { followLogs } from './logs.ts'
 import { actionPerformer } from './perform.ts'
@@ -22,7 +22,9 @@ let browser: Browser = {
   hostname: location.hostname,
   drawGraph,
   followLogs,
-  perform: actionPerformer(element('actions')),
+  perform: actionPerformer(element('actions'), (text) =>
+    printed(text, screen.view.frame.projectServices),
+  ),
 }
 const liveUrl = `/live${searchOf({ view: screen.name, ...screen.query })}`
 const clockOffsetMs = screen.nowMs - Date.now()

@@ -15,7 +15,11 @@ interface Outcome {
   readonly text: string
 }
 
-export function actionPerformer(container: HTMLElement): Browser['perform'] {
+/** `print` prints the names of units in each question and result. */
+export function actionPerformer(
+  container: HTMLElement,
+  print: (text: string) => string,
+): Browser['perform'] {
   let actionToConfirm: Action | undefined
   let outcome: Outcome | undefined
   const show = (next: Outcome | undefined): void => {
@@ -31,8 +35,8 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
   const run = async (action: Action): Promise<void> => {
     show({ health: 'waiting', text: `${action.label}…` })
     const result = await action.run(api).then(
-      (text): Outcome => ({ health: 'good', text }),
-      ({ message }: Error): Outcome => ({ health: 'bad', text: message }),
+      (text): Outcome => ({ health: 'good', text: print(text) }),
+      ({ message }: Error): Outcome => ({ health: 'bad', text: print(message) }),
     )
     show(result)
     if (result.health === 'good')
@@ -51,7 +55,8 @@ export function actionPerformer(container: HTMLElement): Browser['perform'] {
     if (outcome?.health === 'waiting') return
     if (action.question === undefined) void run(action)
     else {
-      actionToConfirm = action
+      const { title, text } = action.question
+      actionToConfirm = { ...action, question: { title: print(title), text: print(text) } }
       show(undefined)
       container.querySelector('dialog')?.showModal()
     }

@@ -9,7 +9,7 @@ import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
-import { mark, progressBar, prose, status, unitSquares } from '../parts.ts'
+import { mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
 import { volumeTable } from './lists.ts'
 
 const { a, b, div, p, span } = tags
@@ -32,11 +32,7 @@ export const addressLinks = ({ addresses }: ServiceItem): Markup =>
 const linkOf = (item: ServiceItem): Markup =>
   item.project === item.name
     ? linkTo('project', item.name)
-    : linkTo(
-        'unit',
-        item.name,
-        item.project ? nameInProject(item.project, item.name) : nameOf(item),
-      )
+    : linkTo('unit', item.name, item.project ? nameInProject(item.project, item.name) : item.name)
 
 export const serviceTable = (
   items: readonly ServiceItem[],
@@ -96,7 +92,7 @@ export function progressBanner(service: ServiceItem): Markup | false {
     { key: service.name, class: `banner rollout ${health}` },
     mark(health),
     p(
-      b(prose(`${nameOf(service)} is ${state}`)),
+      b(shownProse(`${nameOf(service)} is ${state}`)),
       ` · ${counts.filter(Boolean).join(', ')}`,
       note(waitsFor),
     ),

@@ -1,14 +1,13 @@
 /** The home page. It answers "is everything all right?" in its first line, and then shows where to look. */
 import { type ComponentChild, h } from 'preact'
 import { useMemo } from 'preact/hooks'
-import { withContainerNames } from '../../base/units/shown-names.ts'
 import type { AlertItem, ClusterPage, Health, MachineTile } from '../../node/api/dashboard/views.ts'
 import type { PageChrome, Paged } from '../../node/api/dashboard/views.ts'
 import { countText, numberText, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
-import { loadText, mayAct, note, prose, unitSquares } from '../parts.ts'
+import { loadText, mayAct, note, shownProse, unitSquares } from '../parts.ts'
 import { SilenceForm, silenceList } from '../silences.ts'
 import { serviceTable } from './applications.ts'
 import { jobTable } from './jobs.ts'
@@ -159,7 +158,7 @@ const alertList = ({ items, total }: Paged<AlertItem>, maySilence: boolean): Mar
         mark(health),
         health === 'off'
           ? p(b('Recovered'), note(`the alert "${message}" ends in about a minute`))
-          : p(b(prose(withContainerNames(message))), isSilenced && ' (silenced)', note(remedy)),
+          : p(b(shownProse(message)), isSilenced && ' (silenced)', note(remedy)),
         health !== 'off' && age(sinceMs, ' ago'),
         maySilence && health !== 'off' && !isSilenced && h(SilenceForm, { alert }),
       )

@@ -7,7 +7,7 @@ import { CurrentPage } from '../context.ts'
 import { countText, sentence, urlOf } from '../format.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, empty, eventList, Filter, heading, join, listTable } from '../parts.ts'
-import { machineLink, note, pager, prose, status, unitLink } from '../parts.ts'
+import { machineLink, note, pager, prose, shown, status, unitLink } from '../parts.ts'
 
 const { a, b, code, div, h1, nav, p, pre, span } = tags
 
@@ -109,4 +109,4 @@ export const settingsPage = ({ settings }: SettingsPage): Markup =>
   )
 
 export const noticePage = ({ message, hint }: NoticePage): Markup =>
-  div({ class: 'card message' }, h1(sentence(message)), p(sentence(hint)))
+  div({ class: 'card message' }, h1(shown(sentence(message))), p(shown(sentence(hint))))

@@ -13,7 +13,7 @@ import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, heading } from '../parts.ts'
 import { instanceTable, jobLink, join, linkTo, machineLink, mayAct } from '../parts.ts'
-import { prose, status, unitLink } from '../parts.ts'
+import { prose, shown, shownProse, status, unitLink } from '../parts.ts'
 import { addressLinks, progressBanner, projectButtons } from './applications.ts'
 
 const { a, button, code, details, div, form, input, li, p, pre, span, summary, ul } = tags
@@ -74,7 +74,7 @@ export function unitPage(page: UnitPage, frame: PageChrome): Markup {
 
 const titleOf = ({ service: { name, project }, template }: UnitPage): Markup =>
   project === null || template !== null
-    ? span({ class: 'label' }, nameOf({ name, project }))
+    ? span({ class: 'label' }, shown(name))
     : join(
         linkTo('project', project),
         ' / ',
@@ -159,7 +159,7 @@ export const reasonList = (reasons: readonly PlacementReason[]): Markup =>
           machines.map((machine, at) => join(at === 0 ? ' ' : ', ', machineLink(machine))),
           count > machines.length && ` and ${numberText(count - machines.length)} more`,
         ),
-        p({ class: 'note' }, prose(sentence(reason) + (remedy && ` Next: ${remedy}`))),
+        p({ class: 'note' }, shownProse(sentence(reason) + (remedy && ` Next: ${remedy}`))),
       ),
     ),
   )
@@ -182,7 +182,7 @@ function Logs({ pattern, command }: { pattern: string; command: string | undefin
       { key: id, class: unit === undefined ? 'notice' : undefined },
       atMs !== undefined && span(`${new Date(atMs).toTimeString().slice(0, 8)} `),
       unit !== undefined && unit !== pattern && span(`${containerNameOf(unit)} `),
-      text,
+      unit === undefined ? shown(text) : text,
     )
   return card(
     'Logs',

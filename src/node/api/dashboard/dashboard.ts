@@ -16,8 +16,9 @@ import { Feeds } from './feeds.ts'
 import { LiveCluster } from './live-cluster.ts'
 import { type Overview, overviewOf } from './overview.ts'
 import { buildPage, problemCounts } from './pages/pages.ts'
+import { projectServicesOn } from './pages/project-services.ts'
 import { visibilityFor, loadingNotice, noticeOf, type PageSource } from './pages/source.ts'
-import type { PageChrome, PageName, PageQuery, View } from './views.ts'
+import type { Page, PageChrome, PageName, PageQuery, View } from './views.ts'
 import { WorkQueue } from './work-queue.ts'
 
 /**
@@ -175,29 +176,27 @@ export class Dashboard {
     }
     const isCounting = live.progress !== 'all'
     let isComplete = !isCounting
+    const source: PageSource = {
+      query,
+      live,
+      member,
+      scope: audience.scope,
+      nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
+      overview: overviewFor(watchState, audience),
+      getCached: (apiRequest) => {
+        const response = cache.get<never>(audience.clientPermissions, apiRequest)
+        if (response.isRefreshing) isComplete = false
+        return response
+      },
+    }
     try {
-      const source: PageSource = {
-        query,
-        live,
-        member,
-        scope: audience.scope,
-        nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
-        overview: overviewFor(watchState, audience),
-        getCached: (apiRequest) => {
-          const response = cache.get<never>(audience.clientPermissions, apiRequest)
-          if (response.isRefreshing) isComplete = false
-          return response
-        },
-      }
       if (visibilityFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')
       const problems = problemCounts(source)
-      return {
-        view: { frame: { ...frame, problems, isCounting }, page: buildPage(name, source) },
-        isComplete,
-      }
+      const page = buildPage(name, source)
+      return { view: viewOf({ ...frame, problems, isCounting }, page, source), isComplete }
     } catch (error) {
       const page = noticeOf(codedError(this.#context, { method: 'GET' }, error))
-      return { view: { frame, page }, isComplete }
+      return { view: viewOf(frame, page, source), isComplete }
     }
   }
 
@@ -244,6 +243,11 @@ export class Dashboard {
   }
 }
 
+const viewOf = (frame: PageChrome, page: Page, source: PageSource): View => ({
+  frame: { ...frame, projectServices: projectServicesOn(page, source) },
+  page,
+})
+
 const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
   progress === 'all' ||
   (progress === 'all-but-units' &&
@@ -284,6 +288,7 @@ const pageChromeOf = (
   isLimited: permissions.limits !== undefined,
   staleForS: member === undefined || member.hasQuorum ? null : Math.round(member.staleForMs / 1000),
   problems: {},
+  projectServices: [],
   isCounting: false,
 })
 
@@ -302,6 +307,7 @@ const hiddenView: View = {
     isLimited: false,
     staleForS: null,
     problems: {},
+    projectServices: [],
     isCounting: false,
   },
   page: noticeOf(notPublicError('off')),

@@ -13,6 +13,7 @@ import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.
 import type { PublicEvent } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { eventRow } from '../rows.ts'
+import { projectServicesOf } from '../services/names.ts'
 import { LiveUnits, type SharedRecords } from './live-units.ts'
 import { byName } from './names.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
@@ -53,6 +54,9 @@ export class LiveCluster {
   readonly #onChange: () => void
   #shared: SharedRecords | undefined
   #newestEvents: { readonly at: unknown; readonly rows: readonly DashboardEvent[] } | undefined
+  #pastProjects:
+    | { readonly at: unknown; readonly byService: ReadonlyMap<string, string | undefined> }
+    | undefined
   #progress: LiveCluster['progress'] = 'nothing'
 
   /**
@@ -124,6 +128,19 @@ export class LiveCluster {
       }
     }
     return this.#newestEvents.rows
+  }
+
+  /** The project of a service according to the events, which outlast the service. */
+  pastProjectOf(service: string): string | undefined {
+    const { revision: at } = this.#events
+    if (this.#pastProjects === undefined || this.#pastProjects.at !== at) {
+      const services = this.#events.values.flatMap(projectServicesOf)
+      this.#pastProjects = {
+        at,
+        byService: new Map(services.map(({ name, project }) => [name, project])),
+      }
+    }
+    return this.#pastProjects.byService.get(service)
   }
 
   #track<T, Parts extends readonly string[]>(kind: RecordKind<T, Parts>) {

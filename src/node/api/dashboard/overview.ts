@@ -29,6 +29,8 @@ export interface Overview {
   readonly emptyServices: readonly string[]
   /** The leader's verdict on a service, as the API returns it. Undefined if the leader judges none of this name. */
   readonly statusOf: (service: string) => ServiceRow | undefined
+  /** The service need not exist. */
+  maySeeService(name: string): boolean
   maySeeJob(job: JobRecord): boolean
   /** Newest first. */
   events(): readonly DashboardEvent[]
@@ -56,11 +58,12 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
     states: new Map(),
   })
   let events: readonly DashboardEvent[] | undefined
+  const unitIndex = isLimited ? groupsOf(units) : live.units.groups
   return {
     records: visible,
     isLimited,
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
-    unitIndex: isLimited ? groupsOf(units) : live.units.groups,
+    unitIndex,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
     emptyServices: live.model.projects.values
       .flatMap(({ name, history }) =>
@@ -75,6 +78,7 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
       const isJudged = status !== undefined || service?.value.kind === 'counted'
       return isJudged ? serviceRow(name, service, status?.value) : undefined
     },
+    maySeeService: (name) => unitIndex.services.has(name) || maySee({ name, record: undefined }),
     maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }

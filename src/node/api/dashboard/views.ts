@@ -79,6 +79,8 @@ export interface PageChrome {
   readonly isCounting: boolean
   /** For each page, the number of its items that need attention. */
   readonly problems: Readonly<Partial<Record<PageName, number>>>
+  /** The services of projects among those that the page names. They are shown in Compose's words. */
+  readonly projectServices: readonly string[]
 }
 
 export type Page =

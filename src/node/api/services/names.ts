@@ -81,9 +81,17 @@ const isAboutProject = ({ project }: EventRecord): boolean => project !== undefi
 
 async function readEverDeployed(store: RecordReader): Promise<readonly ServiceName[]> {
   const { events } = await readEvents(store, Infinity, { matches: isAboutProject })
-  return events.flatMap(({ kind, project = '', unit, units = [] }): readonly ServiceName[] =>
-    kind === 'unit.destroyed'
-      ? [{ name: serviceOf(unit), project, isOneOff: true }]
-      : units.map((name) => ({ name, project })),
-  )
+  return events.flatMap(projectServicesOf)
+}
+
+/** The services that belonged to a project at the time of the event. */
+export function projectServicesOf({
+  kind,
+  project,
+  unit,
+  units = [],
+}: EventRecord): readonly ServiceName[] {
+  if (project === undefined) return []
+  if (kind === 'unit.destroyed') return [{ name: serviceOf(unit), project, isOneOff: true }]
+  return units.map((name) => ({ name, project }))
 }

@@ -88,6 +88,34 @@ t.test('pages show a built image by its name', async (t) => {
   }
 })
 
+t.test("pages use Compose's names for a project, and systemd's for a unit file", async (t) => {
+  const node = await clusterFor(t)
+  const message = 'web@1.service, shop-web@1.service, shop-web-job@1.service and old-app@1.service'
+  const deployment = { kind: 'project.changed', project: 'old', units: ['old-app@.service'] }
+  const event = eventRecord(9e12, { ...deployment, severity: 'info', message })
+  node.store.put(keyspace.events.put(event, keyspace.eventKey(event.atMs, event.kind)))
+  const reader = withToken(await createTokenText(node, 'read'))
+  for (const [url, expected] of [
+    ['/events?filter=old-app-1', 'web@1.service, shop-web-1, shop-web-job-1 and old-app-1'],
+    ['/unit?name=web@1.service', 'web@1.service · Jangada'],
+    ['/unit?name=web@1.service', 'instance of web@.service'],
+    ['/unit?name=shop-web@1.service', 'shop-web-1 · Jangada'],
+    ['/unit?name=shop-web@9.service', 'Unit shop-web-9 does not exist'],
+  ] as const) {
+    const { text } = await open(node, url, reader)
+    t.match(text.replaceAll(/<script[^]*?<\/script>|<[^>]*>/g, ''), expected, expected)
+  }
+
+  const toldOn = async (url: string, client: AskOptions) =>
+    (await open(node, url, client)).screen.view.frame.projectServices
+  const limited = withToken(await createTokenText(node, 'read', { units: ['shop-proxy@*'] }))
+  t.same(await toldOn('/machines', reader), [], 'a view has only the services that its page names')
+  t.same(await toldOn('/project?name=shop', limited), ['shop-proxy@.service'])
+  for (const name of ['shop-db', 'shop-db-job', 'old-app'])
+    t.same(await toldOn(`/unit?name=${name}@1.service`, limited), [], `${name} stays hidden`)
+  t.same(await toldOn('/unit?name=old-app@1.service', anonymous), [], 'deployments are not public')
+})
+
 t.test('the list of volumes shows the age of each copy', async (t) => {
   const node = await clusterFor(t)
   const { text } = await open(node, '/volumes', withToken(await createTokenText(node, 'read')))

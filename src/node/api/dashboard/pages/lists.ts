@@ -1,5 +1,5 @@
 /** The pages that show one list: events, boots, volumes, keys and settings. */
-import { withContainerNames } from '../../../../base/units/shown-names.ts'
+import { shownText } from '../../../../base/units/shown-names.ts'
 import { copyStateOf } from '../../../../core/volumes/copies.ts'
 import type {
   BootRow,
@@ -13,6 +13,7 @@ import type { SettingsResponse } from '../../operation-response-schemas.ts'
 import type { CachedRequest } from '../api-cache.ts'
 import { problemsFirst } from '../health.ts'
 import type { BootItem, Health, KeyItem, KeysPage, Page, VolumesPage } from '../views.ts'
+import { isInProject } from './project-services.ts'
 import { getCachedOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
 import { type PageSource, readableEvent } from './source.ts'
 
@@ -27,7 +28,7 @@ export function eventsPage(source: PageSource): Page {
   const listed = eventsFor(source).filter((event) =>
     matches(query, event.severity === 'info' ? 'good' : 'bad', () => [
       readableEvent(source, event).message,
-      withContainerNames(readableEvent(source, event).message),
+      shownText(readableEvent(source, event).message, (unit) => isInProject(source, unit)),
     ]),
   )
   return { kind: 'events', events: pageOf(listed, query.page, (each) => eventItem(source, each)) }
