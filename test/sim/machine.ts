@@ -606,6 +606,8 @@ export class SimulatedMachine {
         serverAt: (host) => machineAt(host)?.process?.server,
       })
     timeline.addLine(this.name, 'joins')
+    // The copy of a blank disk has no identity. No operator would later wipe this machine, which may vote by then.
+    this.#isCopy = false
     const deps = { https, crypto, clock, entropy }
     const key = await loadOrCreateKey(disk, crypto)
     const addresses = joinAddresses(this).map((host) => ({ host, port: 7381 }))

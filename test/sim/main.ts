@@ -20,6 +20,10 @@ import { printFailure, Totals } from './report.ts'
 /** A run of at least this many seeds must include every kind of fault. */
 const seedsForEveryFault = 100
 const defaultSeeds = 50
+/**
+ * Each batch gets new workers. Node keeps a signal of `AbortSignal.any` while it has a listener, and so keeps each
+ * cluster that was left in the middle of such a wait.
+ */
 const seedsPerBatch = 50
 
 const { values } = parseArgs({
@@ -69,8 +73,7 @@ function printResult(result: SeedResult): void {
 /** With `--campaign`, the results are recorded after each batch of seeds, so that an interrupted run loses little. */
 async function run(seeds: readonly number[]): Promise<Totals> {
   const totals = new Totals()
-  const batchSize = values.campaign ? seedsPerBatch : seeds.length
-  for (let at = 0; at < seeds.length; at += batchSize) {
+  for (let at = 0; at < seeds.length; at += seedsPerBatch) {
     const batchTotals = new Totals()
     const startMs = Date.now()
     const onResult = (result: SeedResult): void => {
@@ -78,9 +81,11 @@ async function run(seeds: readonly number[]): Promise<Totals> {
       batchTotals.add(result)
       printResult(result)
     }
-    const batch = seeds.slice(at, at + batchSize)
+    const batch = seeds.slice(at, at + seedsPerBatch)
     await runSeeds(batch, onResult, { ...options, workers: parseCount(values.workers, 1) })
     if (values.campaign) recordCampaign(first + at, batchTotals, (Date.now() - startMs) / 1000)
+    const done = at + batch.length
+    if (done < seeds.length && !values.hashes) say(`... ${done} of ${seeds.length} seeds`)
   }
   return totals
 }
