@@ -38,11 +38,23 @@ export const oneOffOf = (
   service: ServicePlan,
   options: OneOffOptions,
 ): ServicePlan => ({
-  ...copyOf(project, service, replicaNameOf(project, options.name, '1'), options),
+  ...copyOf(
+    project,
+    withoutHealthCheck(service),
+    replicaNameOf(project, options.name, '1'),
+    options,
+  ),
   name: options.name,
   waitsForAttach: true,
   ...(options.autoRemoves && { autoRemoves: true }),
 })
+
+/** The check of the service, or of its image, says nothing about another command. */
+function withoutHealthCheck(service: ServicePlan): ServicePlan {
+  const off = { name: 'no-healthcheck', value: undefined }
+  const kept = service.flags.filter(({ name }) => name !== off.name && !name.startsWith('health-'))
+  return { ...service, flags: [...kept, off] }
+}
 
 export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 'skipsDependencies'> {
   readonly job: string

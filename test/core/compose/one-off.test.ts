@@ -76,3 +76,13 @@ t.test(
     t.same(labelsOf(jobOf('shop', web(), options)), ['a=1'])
   },
 )
+
+t.test('a one-off container has no health check, not even that of its image', async (t) => {
+  const options = { name: 'a', command: [], flags: [], entrypoint: undefined }
+  const settings = { ...options, hasTerminal: false, skipsDependencies: false }
+  for (const check of ['{test: "false", interval: 1s}', '{disable: true}', '{}']) {
+    const shop = compose(`services: {web: {image: web, healthcheck: ${check}}}`)
+    const file = unitFileOf(shop.plan, oneOffOf('shop', shop.service(), settings), placeholders)
+    t.same(file.match(/--\S*health\w*/g), ['--no-healthcheck'])
+  }
+})
