@@ -851,7 +851,8 @@ export class Agent {
       hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec, state)) || hasChanged
       if (checkResultOf(state) === 'unhealthy' && !isJobInstance) unhealthyCount += 1
       const isOneOff = spec?.waitsForAttach
-      const events = this.#unitEvents.stateChanged(before, state, history, nowMs, isOneOff)
+      const known = before ?? this.#previousStates?.get(unit)
+      const events = this.#unitEvents.stateChanged(known, state, history, nowMs, isOneOff)
       if (events.length > 0 && !this.isJobInstance(state))
         for (const event of events) void this.#writeEvent(event)
       if (state.containerId !== reportedStates.get(unit)?.containerId)

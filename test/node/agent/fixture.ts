@@ -90,6 +90,7 @@ export class AgentFixture {
   /** While true, every access to the disk of the container engine hangs. */
   engineDiskHangs = false
   readonly networks = new SimulatedNetworks()
+  readonly blobs = { ...noBlobs }
   readonly secretFiles = new SimulatedSecretFiles()
   /** The voter's response to a request for a secret. */
   fetchSecret: AgentOptions['fetchSecret'] = () =>
@@ -135,7 +136,7 @@ export class AgentFixture {
         signal: new AbortController().signal,
       }),
       socketServer: new SimulatedSocketServer(),
-      blobs: noBlobs,
+      blobs: this.blobs,
       copyImage: async () => false,
       machineId: ownId,
       clusterId: cluster,
@@ -238,6 +239,12 @@ export class AgentFixture {
     await this.agent.stop()
     this.agent = this.makeAgent()
     this.agent.start()
+  }
+
+  /** Stores the reported states, as the leader does. */
+  storeStates(): void {
+    for (const state of this.agent.unitStates())
+      this.store.put(keyspace.states.put(state, ownId, state.unit))
   }
 
   /** Submits and places a unit with these `[Service]` lines. */

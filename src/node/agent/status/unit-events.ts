@@ -165,13 +165,13 @@ export class UnitEvents {
 
   #healthChanged(
     before: UnitStateRecord | undefined,
-    { unit, machine, run }: UnitStateRecord,
+    { unit, machine, run, runId }: UnitStateRecord,
     history: UnitHistory | undefined,
     nowMs: number,
   ): readonly UnitEvent[] {
     const subject = { unit, machine }
     const health = checkResultOf({ run })
-    const wasUnhealthy = before !== undefined && checkResultOf(before) === 'unhealthy'
+    const wasUnhealthy = before?.runId === runId && checkResultOf(before) === 'unhealthy'
     if (health === 'unhealthy' && !wasUnhealthy) {
       const limit = history?.running?.replaceAtMs === undefined ? '' : ' for now'
       const effect =

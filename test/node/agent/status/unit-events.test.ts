@@ -176,3 +176,30 @@ t.test('the public event of a failed one-off container omits the output of its h
   const event = (await fixture.events()).find(({ kind }) => kind === 'unit.failed')
   t.match(event?.message, /hook 1 .*exit code 4$/)
 })
+
+t.test('a restarted agent does not report an unhealthy container again', async (t) => {
+  const { fixture, id } = await startUnit()
+  fixture.engine.setHealth(id, { status: 'unhealthy', output: '' })
+  await fixture.time.runFor(1000)
+  fixture.storeStates()
+  await fixture.restartAgent()
+  await fixture.time.runFor(5000)
+  fixture.engine.setHealth(id, { status: 'healthy', output: '' })
+  await fixture.time.runFor(1000)
+  t.same(await kindsOf(fixture), ['unit.unhealthy', 'unit.healthy'])
+})
+
+t.test('a rollback does not call the old container healthy again', async (t) => {
+  const lines = ['[X-Fleet]', 'UpdateOrder=start-first']
+  const { fixture, id } = await startUnit(lines)
+  const newestId = () => fixture.state('web.service')?.containerId || id
+  fixture.engine.setHealth(id, { status: 'healthy', output: '' })
+  fixture.place('web.service', [run, ...lines], { hash: 'hash-2' })
+  await fixture.until('the new container runs', () => newestId() !== id)
+  fixture.engine.setHealth(newestId(), { status: 'unhealthy', output: '' })
+  await fixture.time.runFor(1000)
+  fixture.place('web.service', [run, ...lines])
+  await fixture.time.runFor(5000)
+  t.equal(newestId(), id)
+  t.same(await kindsOf(fixture), ['unit.unhealthy'])
+})
