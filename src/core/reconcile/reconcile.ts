@@ -373,7 +373,12 @@ function pullNewImageFirst(
   const isInvalid = fileState.kind === 'refused' && fileState.load !== 'not-found'
   if (isInvalid || surplus.every(isStoppedOnPurpose)) return undefined
   const unitState = unitStates.pullingNewImage(view)
+  // The previous agent may have got past the pull. Its report stands until the file is read.
+  if (fileState.kind === 'reading' && view.reported?.hash === hash) return { unitState: undefined }
   if (fileState.kind !== 'ready') return { unitState }
+  // A run has already ended beside the old container, and the next one does not stop that container either.
+  if (history.lastRun !== undefined && servingOldContainer(view, fileState.rules) !== undefined)
+    return undefined
   if (history.newImagePull !== 'unknown') {
     const { tries, atMs } = history.newImagePull
     const reconcileAtMs = atMs + restartDelayMs(fileState.rules, tries)
@@ -421,6 +426,13 @@ function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitStat
     return unitStates.duringWork(view)
   if (desired?.desiredState === 'launched' && keepsOldContainer({ ...view, work: undefined }))
     return unitStates.waitingForPreviousChange(view)
+  // The progress of a cancelled start says nothing about the next run.
+  if (
+    desired?.desiredState === 'launched' &&
+    work?.kind === 'start' &&
+    !view.containers.some(isRunning)
+  )
+    return unitStates.preparing(view)
   const isBesideOld = current !== undefined && servingOldContainer(view, rules) !== undefined
   return isBesideOld ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
 }

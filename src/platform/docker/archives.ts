@@ -9,6 +9,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
 import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './connection.ts'
+import { faultDetails } from './errors.ts'
 import { tagImage } from './images.ts'
 import { jsonLines } from './streams.ts'
 
@@ -36,7 +37,9 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
         withoutImageNames(archive),
       )) {
         if (error !== undefined)
-          throw new JangadaError('JGD_IMAGE_PULL', `cannot load ${name}: ${error}`)
+          throw new JangadaError('JGD_IMAGE_PULL', `cannot load ${name}: ${error}`, {
+            details: faultDetails(error),
+          })
         id ??= /^Loaded image ID: (\S+)/.exec(stream)?.[1]
       }
       if (id === undefined)

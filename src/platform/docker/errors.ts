@@ -54,7 +54,8 @@ export function engineError(error: unknown): JangadaError {
 export function faultDetails(message: string): { fault: StartFault } | undefined {
   if (message.includes('exec: "')) return { fault: 'file' }
   // A mount can be read-only because the unit's file says so.
-  if (/error mounting "|creating mount source path/.test(message)) return undefined
+  if (/(error mounting "|creating mount source path).*read-only file system/s.test(message))
+    return undefined
   const isDiskError = /no space left on device|read-only file system|input\/output error/.test(
     message,
   )

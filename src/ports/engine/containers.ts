@@ -202,8 +202,13 @@ export interface ContainerEvent {
   readonly kind: 'subscribed' | 'create' | 'start' | 'die' | 'destroy' | 'out-of-memory' | 'other'
 }
 
-/** Whose fault it is that `pull`, `create` or `start` has rejected. The error says so in `details.fault`. */
+const diskErrorCodes = new Set(['ENOSPC', 'EROFS', 'EIO', 'JGD_DISK_FULL'])
+
+/** Whose fault a failed start is. `pull`, `create` and `start` say so in `details.fault`. The node's own disk errors are the machine's. */
 export function faultOf(error: unknown): StartFault {
+  // A `DiskError` has its code in `reason`.
+  const { code, reason } = (error ?? {}) as { code?: string; reason?: string }
+  if (diskErrorCodes.has(code ?? reason ?? '')) return 'machine'
   const { fault } = ((isJangadaError(error) && error.details) || {}) as { fault?: StartFault }
   return fault ?? 'unknown'
 }

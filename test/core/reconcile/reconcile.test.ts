@@ -348,3 +348,16 @@ t.test('a launch that has to wait does not get the earlier exit from the next ag
   machine.place('db.service')
   t.same(summarize(machine.settle()), ['start db.service', 'start task.service'])
 })
+
+t.test('a new revision does not inherit the wait of the start that it cancels', async (t) => {
+  const machine = new TestMachine()
+  machine.place('web.service', { hash: 'new' })
+  machine.work.set('web.service' as UnitName, {
+    kind: 'start',
+    hash: 'old',
+    run: { state: 'waiting', reason: 'preparation' },
+    message: 'waits for its secrets',
+  })
+  t.match(machine.reconcile(), [{ kind: 'cancel' }])
+  t.equal(machine.message('web.service'), '')
+})

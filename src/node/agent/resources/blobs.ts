@@ -13,10 +13,12 @@ import {
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { KeyedQueues } from '../../../base/concurrency/keyed-queues.ts'
+import type { UpdateObstacle } from '../../../core/reconcile/types.ts'
 import { isPrivilegedUnit } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { BlobDirectories, ImageArchives } from '../../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
+import { faultOf } from '../../../ports/engine/containers.ts'
 import type { Images } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Blobs } from '../../blobs/blobs.ts'
@@ -78,7 +80,7 @@ export class UnitBlobs {
     for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
       const problem = await this.unpack({ spec, blobMounts })
       if (problem === undefined) break
-      report(`waits for its files: ${problem}`)
+      report(`waits for its files: ${problem.message}`)
       await sleep(clock, pauseMs, signal)
       signal.throwIfAborted()
     }
@@ -99,7 +101,7 @@ export class UnitBlobs {
   }
 
   /** Unpacks the blobs. Resolves with undefined on success, or with the reason why a blob cannot be unpacked now. */
-  async unpack({ spec, blobMounts }: UnitMounts): Promise<string | undefined> {
+  async unpack({ spec, blobMounts }: UnitMounts): Promise<Omit<UpdateObstacle, 'run'> | undefined> {
     if (blobMounts.length === 0) return undefined
     const { blobs, signal } = this.#options
     const isPrivileged = isPrivilegedUnit(spec)
@@ -116,7 +118,7 @@ export class UnitBlobs {
       }
       return undefined
     } catch (error) {
-      return describeError(error)
+      return { message: describeError(error), fault: faultOf(error) }
     }
   }
 
@@ -193,6 +195,7 @@ const pullingBlobs =
       throw new JangadaError(
         'JGD_IMAGE_PULL',
         `cannot copy ${readableImageName(reference)}: ${describeError(error)}`,
+        { details: { fault: faultOf(error) } },
       )
     }
   }

@@ -201,13 +201,15 @@ export class Starts {
       // Do not stop the old container if its replacement would have to wait for a volume, a secret or its files.
       const { secrets, blobs, requireStartAllowed } = this.#options
       await rejectOnAbort(requireStartAllowed(spec, container), signal)
+      const message = await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)
       const problem =
-        (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
-        (await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal))
+        message === undefined
+          ? await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal)
+          : { message }
       if (problem !== undefined)
         return {
           kind: 'failed',
-          obstacle: { run: { state: 'waiting', reason: 'resource' }, message: problem },
+          obstacle: { run: { state: 'waiting', reason: 'resource' }, ...problem },
         }
       await this.#pullBeforeStart({ container, ...ready }, context)
       for (const { image = container.Image } of [{ image: undefined }, ...ready.preStart]) {

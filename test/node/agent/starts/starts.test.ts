@@ -1,6 +1,9 @@
 /** How units start: their images, their files and their time limits. */
 import t from 'tap'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { blobImageName } from '../../../../src/base/units/blobs.ts'
 import { sleep } from '../../../../src/ports/clock.ts'
+import { DiskError } from '../../../../src/ports/files/disk.ts'
 import { SimulatedClock } from '../../../sim/ports/clock.ts'
 import { AgentFixture } from '../fixture.ts'
 
@@ -484,4 +487,50 @@ t.test('a unit fails if an empty variable would open a port on every address', a
   const message = fixture.state('redis.service')?.message
   t.match(message, /-p: \$\{IP\} is empty/)
   t.equal(message?.split('${IP}').length, 2, 'each variable is named once')
+})
+
+t.test("an update that the node's disk blocks is the machine's fault", async (t) => {
+  const digest = 'a'.repeat(64)
+  const withFiles = `--mount type=blob,source=${digest},target=/data busybox:jangada true`
+  const full = new JangadaError('JGD_DISK_FULL', 'no space')
+  for (const [rest, error, fault] of [
+    [withFiles, full, 'machine'],
+    [withFiles, Object.assign(new Error('mkdir'), { code: 'EROFS' }), 'machine'],
+    [withFiles, new JangadaError('JGD_NOT_FOUND', 'no member has it'), 'unknown'],
+    [blobImageName('web', 'amd64', digest), new DiskError('EIO', 'read'), 'machine'],
+  ] as const) {
+    const fixture = new AgentFixture()
+    fixture.blobs.read = () => Promise.reject(error)
+    fixture.place('web.service', dockerRun('busybox:jangada sleep 100000'))
+    fixture.agent.start()
+    await fixture.untilState('web.service', 'active/running')
+    fixture.place('web.service', dockerRun(rest), { hash: 'hash-2' })
+    const reported = () => fixture.state('web.service')?.updateFault
+    await fixture.until('the update is blocked', () => reported() !== undefined)
+    t.equal(reported(), fault, error.message)
+  }
+})
+
+t.test('a restarted agent keeps the exited run of a start-first update', async (t) => {
+  const fixture = new AgentFixture()
+  const lines = ['Restart=always', 'RestartSec=60', '[X-Fleet]', 'UpdateOrder=start-first']
+  fixture.place('web.service', [...dockerRun('busybox:jangada sleep 100000'), ...lines])
+  fixture.agent.start()
+  await fixture.untilState('web.service', 'active/running')
+  fixture.place('web.service', [...dockerRun('busybox:jangada false'), ...lines], {
+    hash: 'hash-2',
+  })
+  await fixture.time.runFor(5000)
+  const before = fixture.state('web.service')
+  t.match(before, { run: { state: 'exited' }, oldRun: { isReady: true } })
+  fixture.storeStates()
+  await fixture.restartAgent()
+  await fixture.time.runFor(5000)
+  t.same(fixture.state('web.service'), before)
+  await fixture.until(
+    'it starts again',
+    () => fixture.state('web.service')?.restarts === 1,
+    120_000,
+  )
+  t.same(fixture.state('web.service')?.oldRun, before?.oldRun)
 })
