@@ -424,7 +424,8 @@ function placedRow(
   const isReported =
     state !== undefined &&
     state.generation === generationOf(placement) &&
-    !isOfEarlierLaunch(state, placement.value)
+    // A retry reaches the unit before its placement.
+    !isOfEarlierLaunch(state, { ...placement.value, retries: unit.retries ?? 0 })
   // A global unit ends on each machine separately, so its final state is stored in each placement, not in the unit's
   // record.
   const ended = unit.ended ?? (unitFileOf(unit).isGlobal ? placement.value.ended : undefined)

@@ -15,6 +15,7 @@ import { type ProjectArguments, readState } from './project.ts'
 import { printContainers, statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { nameInProject } from '../../../base/units/projects.ts'
+import { hasFailed, isWaitingFor, waitsForRestart } from '../../../base/units/run.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
@@ -152,11 +153,18 @@ async function waitUntilReady(
   }
 }
 
-function progressLines({ units }: ProjectRow, { service, counts }: Status): readonly string[] {
+function progressLines(
+  { units }: ProjectRow,
+  { service, counts, phase, waitsFor }: Status,
+): readonly string[] {
   if (counts.wanted > containerLinesMax)
     return [`${service}: ${counts.updated} of ${counts.wanted} updated, ${counts.ready} ready`]
   const rows = units.filter((row) => row.service === service && row.desired === 'launched')
+  // Until the leader has seen the request, a failure is that of the run which the request replaces.
+  const isUnseen = phase === 'progressing' && waitsFor === undefined
   return rows.flatMap((row) => {
+    if (isUnseen && (hasFailed(row) || waitsForRestart(row) || isWaitingFor(row, 'crash-pause')))
+      return []
     const hasCopies = rows.some((other) => other !== row && other.name === row.name)
     const where = hasCopies && row.machineName !== null ? ` on ${row.machineName}` : ''
     return row.isOutdated ? [] : `${containerNameOf(row.name)}${where}: ${statusText(row)}`

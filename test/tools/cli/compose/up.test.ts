@@ -549,3 +549,21 @@ t.test('"up" lists all containers of a large service, also when it gives up', as
   slow.write(large)
   t.match(await slow.compose('up --wait-timeout 5'), { code: 1, out: /web-101 / })
 })
+
+t.test('"up" does not print the failed start that it retries', async (t) => {
+  const { node, write, compose } = await setUpShop(t)
+  write(web)
+  const [{ name, hash }] = JSON.parse((await compose('up --json')).out).units
+  const run = { state: 'failed-to-start', step: 'pull', fault: 'unknown', next: 'restart' } as const
+  node.store.put(putUnitState(node, name, ids.n1, { hash, run, retries: 0, message: 'no blob' }))
+  t.match((await compose('ps')).out, 'no blob')
+  let pauses = 0
+  const { code, err } = await compose('up', {
+    sleep: async () => {
+      pauses += 1
+      if (pauses === 3) node.store.put(putUnitState(node, name, ids.n1, { hash }))
+    },
+  })
+  t.equal(code, 0)
+  t.notMatch(err, 'no blob')
+})
