@@ -1,6 +1,7 @@
 /** The resolver of names: what a word can mean. It reads all names that `base/units/shown-names.ts` and `docker ps` print. */
 import { nearestWord } from '../../base/text/nearest.ts'
 import { shortNameOf } from '../../base/units/container-name.ts'
+import { nameInProject } from '../../base/units/projects.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { isTemplate, withServiceSuffix } from './names.ts'
 
@@ -41,6 +42,9 @@ export const firstWordOf = (name: string): string => name.replace(/(?<=.)[-@].*/
 /** A request for names has at most this many prefixes, which keeps its URL short. */
 export const namePrefixesMax = 20
 
+/** Keeps a hint on one line. */
+const candidatesMax = 5
+
 const asReplica = (word: string): string => `${word.replace(/-(?=\d+$)/, '@')}.service`
 
 /** Errors quote these names, so give it only what the caller may see. */
@@ -68,16 +72,15 @@ export class KnownNames {
     this.#byShortName = Map.groupBy(new Set(names), shortNameOf)
   }
 
-  /** A unit that has the word as its own name is the only meaning. */
   meaningsOf(word: string): readonly Meaning[] {
     const names = this.#byShortName.get(word) ?? []
-    const own = withServiceSuffix(word)
-    if (names.includes(own)) return [{ kind: 'unit', name: own }]
-    const meanings = names.map((name): Meaning =>
-      isTemplate(name)
-        ? { kind: 'service', name, project: this.find(name)?.project }
-        : { kind: 'unit', name },
-    )
+    const hasOwnUnit = names.includes(withServiceSuffix(word))
+    const meanings = names.flatMap((name): Meaning[] => {
+      if (!isTemplate(name)) return [{ kind: 'unit', name }]
+      const project = this.find(name)?.project
+      // As in systemd, `web` is `web.service` even beside the unit file `web@.service`.
+      return hasOwnUnit && project === undefined ? [] : [{ kind: 'service', name, project }]
+    })
     const services = this.#byProject.get(word)?.map(({ name }) => name)
     if (services !== undefined) meanings.push({ kind: 'project', name: word, services })
     if (meanings.length > 0) return meanings
@@ -103,12 +106,26 @@ export class KnownNames {
     return this.meaningsOf(word).every(({ name }) => name === unit)
   }
 
+  /** Unlike `meaningsOf`, this does not count the replicas and copies that a service merely could have. */
+  exists(word: string): boolean {
+    if (this.#byShortName.has(shortNameOf(word)) || this.#byProject.has(word)) return true
+    return this.#unitOfContainer(word) !== undefined
+  }
+
   hasUnits(service: string): boolean {
     return this.#servicesWithUnits.has(service)
   }
 
-  /** The name that a word without a meaning was probably meant to be. */
+  /** What a word without a meaning was probably meant to be, such as `blog-web or shop-web` for `web`. */
   nearestTo(word: string): string | undefined {
+    const inProjects = [...this.#services.values()].filter(
+      ({ name, project }) => project !== undefined && nameInProject(project, name) === word,
+    )
+    if (inProjects.length > 0)
+      return inProjects
+        .slice(0, candidatesMax)
+        .map(({ name }) => shortNameOf(name))
+        .join(' or ')
     const projects = this.#byProject.keys().filter((name) => name !== undefined)
     return nearestWord(word, [...this.#byShortName.keys(), ...projects])
   }

@@ -12,7 +12,7 @@ import {
 } from '../../../src/tools/cli/completion/definitions.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import type { ValueKind } from '../../../src/tools/cli/options.ts'
-import { unitFile } from '../../node/api/fixture.ts'
+import { ids, putUnitState, unitFile } from '../../node/api/fixture.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { db, setUpShop } from './compose/shop.ts'
 import { pipedTerminal } from './fixture.ts'
@@ -129,7 +129,9 @@ t.test('every command accepts every name that an output shows', async (t) => {
       const { requests, environment } = recorder(t)
       const { code, err } = await jangada(lineOf(start, name), environment)
       const isUnknown = /JGD_UNIT_UNKNOWN|neither a file/.test(err)
-      if (!isUnknown && requests.some((request) => request.includes(units))) continue
+      const silencesRun = start.startsWith('alert silence') && [oneOff, 'shop-once'].includes(name)
+      const wanted = silencesRun ? `${name}@.service` : units
+      if (!isUnknown && requests.some((request) => request.includes(wanted))) continue
       // A command for one kind of thing says what the name is, or what it needs.
       const explanation = isContainer
         ? /must be a template|whole name: hello@1/
@@ -232,7 +234,8 @@ t.test('a name that is not resolved does not pass silently', async (t) => {
     t.match(await jangada(line, { openNode }), { code: 1, err: 'JGD_OVERLOADED' }, start)
     t.notMatch((await jangada(line)).err, 'warning', start)
     const err = /warning: .*shop-wbe\.service.*Did you mean shop-web\?/
-    t.match(await jangada(lineOf(start, 'shop-wbe')), { code: 0, err }, start)
+    const code = start === 'events --unit' ? 1 : 0
+    t.match(await jangada(lineOf(start, 'shop-wbe')), { code, err }, start)
   }
 })
 
@@ -247,4 +250,67 @@ t.test('a command without history asks only for names like those that it prints'
   const listed = JSON.stringify(await node.ask('GET', '/v1/names?prefix=hello'))
   t.match(listed, 'hello@.service')
   t.notMatch(listed, 'shop')
+})
+
+t.test('a name that a replica shares with a unit file is refused', async (t) => {
+  const { jangada, node } = await setUp(t)
+  for (const name of ['shop-web-1', 'hello'])
+    await node.ask('PUT', `/v1/units/${name}.service`, { file: unitFile() })
+  const err = 'shop-web-1.service, shop-web@1.service'
+  t.match(await jangada('stop shop-web-1'), { code: 2, err })
+  t.match(await jangada('status hello'), { code: 0, out: /^hello\.service/ })
+})
+
+t.test('the other names of a service work, or lead to one that does', async (t) => {
+  const { jangada } = await setUp(t)
+  for (const start of ['status', 'why', 'exec', 'cat']) {
+    const run = (name: string) => jangada(lineOf(start, name), { terminal: pipedTerminal('') })
+    t.has(await run('shop-db@.service'), { code: 0 }, start)
+    t.match(await run('web'), { code: 1, err: 'did you mean shop-web?' }, start)
+  }
+  t.match(await jangada('alert silence --unit shop --reason a'), { code: 2, err: '--project shop' })
+  t.has(await jangada(`alert silence --unit ${oneOff} --reason a`), { code: 0 })
+})
+
+t.test('"events" refuses a name that has neither a meaning nor events', async (t) => {
+  const { jangada, report } = await setUp(t)
+  for (const name of ['web', 'shop-web-9', 'shop-web@9', 'shop-wbe'])
+    t.match(await jangada(`events --unit ${name}`), { code: 1, err: 'did you mean shop-web' }, name)
+  report('shop-web@9.service')
+  for (const rest of ['shop-web-2', 'shop-web-9', 'shop-web-9 --machine n2', 'none*'])
+    t.has(await jangada(`events --unit ${rest}`), { code: 0 }, rest)
+})
+
+t.test('a service that has left its project is not suggested, and keeps its events', async (t) => {
+  const { jangada, compose, write, report } = await setUp(t)
+  report('shop-web@1.service')
+  write(db, 'front: {image: "web:1"}')
+  await compose('up --remove-orphans')
+  const { code, err } = await jangada('logs shop-web-1')
+  t.equal(code, 1)
+  t.notMatch(err, 'did you mean shop-web')
+  t.match((await jangada('events --unit shop-web-1')).out, 'shop-web-1 is up')
+})
+
+t.test('a failed update shows that the old container serves, and whose fault it is', async (t) => {
+  const { jangada, compose, node } = await setUp(t)
+  const [{ name, hash }] = JSON.parse((await compose('ps db --json')).out).units
+  const run = {
+    state: 'failed-to-start',
+    step: 'command',
+    fault: 'machine',
+    next: 'restart',
+  } as const
+  const oldRun = { hash: 'old', containerId: 'old', isReady: true }
+  node.store.put(putUnitState(node, name, ids.n1, { hash, run, oldRun }))
+  t.match((await jangada('ps shop')).out, /shop-db-1 +auto-restart,old-serves/)
+  t.match((await jangada('status shop-db')).out, 'the old container still serves')
+  t.match((await compose('ps')).err, 'shop-db-1: the old container still serves')
+  t.match(await compose('up'), { code: 1, err: /next: .*jangada doctor/ })
+})
+
+t.test('"compose run -d --rm" says that the output ends with the container', async (t) => {
+  const { compose } = await setUp(t)
+  const { err } = await compose('run -d --rm --name tool web')
+  t.match(err, 'removed when it ends. Until then: jangada logs -f shop-tool-1')
 })

@@ -136,11 +136,12 @@ t.test('commands take the names that ps shows', async (t) => {
   await jangada('destroy shop-web')
   files.set('shop-web-2.service', unitFile())
   await jangada('start shop-web-2.service')
-  await jangada('destroy shop-web-2')
+  t.has(await jangada('destroy shop-web-2'), { code: 2 })
+  await jangada('destroy shop-web-2.service')
   t.equal(
     (await jangada('units --fields=unit --no-legend')).out,
     'shop-web@1.service\nshop-web@2.service\n',
-    'a unit with exactly that name wins, and the name of a service destroys nothing',
+    'an ambiguous name and the name of a service destroy nothing',
   )
 })
 
@@ -167,7 +168,8 @@ t.test('commands take a project, and a name from "docker ps"', async (t) => {
     err: /shop-db@.service, shop-db-db, shop-db-web/,
   })
   await node.ask('PUT', '/v1/units/shop.service', { file: unitFile() })
-  t.match(await jangada('destroy shop'), { code: 0, out: /shop.service destroyed/ })
+  t.match(await jangada('destroy shop'), { code: 2, err: /several meanings[^]*shop.service/ })
+  t.match(await jangada('destroy shop.service'), { code: 0, out: /shop.service destroyed/ })
   await node.ask('PUT', '/v1/units/shop-web-1.service', { file: unitFile(), desired: 'launched' })
   await jangada('start shop-web-1.service')
   t.same(await unitsOf('shop'), ['shop-db-1', 'shop-web@1.service'], 'the short name is taken')

@@ -1,7 +1,7 @@
 /** Tells clients which services belong to projects, so that they can print and read Compose's names. */
 import * as Type from 'typebox'
 import { serviceOf } from '../../../base/units/services.ts'
-import { revisions, services } from '../../../core/records/keyspace.ts'
+import { revisions, services, units as unitRecords } from '../../../core/records/keyspace.ts'
 import { prefixEnd } from '../../../core/records/record.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { namePrefixesMax } from '../../../core/units/name-meanings.ts'
@@ -54,7 +54,9 @@ export const namesRoute = (context: ApiContext): Route =>
 
 async function readCurrent(store: RecordReader, prefix: string): Promise<readonly ServiceName[]> {
   const found = new Map<string, ServiceName>()
+  const recorded = new Set<string>()
   for (const { value } of await listRecords(store, services, 'local', { prefix })) {
+    recorded.add(value.name)
     if (value.kind === 'counted')
       found.set(value.name, { name: value.name, project: value.project })
   }
@@ -64,9 +66,19 @@ async function readCurrent(store: RecordReader, prefix: string): Promise<readonl
   const { items } = await listAll(store, range, 'local', { keysOnly: true })
   for (const { key } of items) {
     const [name] = revisions.partsOf(key)
-    if (!found.has(name)) found.set(name, (await readOneOff(store, name)) ?? { name })
+    if (found.has(name)) continue
+    // The history of a project keeps the revisions of its removed services.
+    if (recorded.has(name) || (await hasUnits(store, name)))
+      found.set(name, (await readOneOff(store, name)) ?? { name })
   }
   return [...found.values()]
+}
+
+async function hasUnits(store: RecordReader, service: string): Promise<boolean> {
+  const key = unitRecords.prefix + service.replace(/(?<=@).*/, '')
+  const request = { key, rangeEnd: prefixEnd(key), limit: 1, keysOnly: true }
+  const { items } = await store.range(request, 'local')
+  return items.length > 0
 }
 
 /** The container of `compose run` is the first instance of its own service. */

@@ -38,7 +38,7 @@ const add = defineCommand({
     const { rule, machine, project, reason } = args
     const node = openNode(args)
     const [unit] = await translateNames(node, [args.unit ?? []].flat(), {
-      service: 'template',
+      service: 'silence',
       mayBeGone: true,
     })
     const silence = await node.addSilence({

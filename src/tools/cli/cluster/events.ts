@@ -10,7 +10,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { timeOf } from '../time-argument.ts'
-import { fullNames, translateNames } from '../units/unit-names.ts'
+import { fullNames, requireExistingName, translateNames } from '../units/unit-names.ts'
 
 const eventsDefault = 50
 const eventsMax = 1000
@@ -78,6 +78,11 @@ export const events = defineCommand({
     const since = timeOf('--since', args.since, environment.wallMs())
     const limit = args.lines ?? (since === undefined ? eventsDefault : eventsMax)
     const response = await node.listEvents({ limit, since, ...filter })
+    if (args.unit !== undefined && !follow && response.events.length === 0) {
+      // The other filters may hide the events of a unit that is gone.
+      const ever = await node.listEvents({ limit: 1, unit })
+      if (ever.events.length === 0) await requireExistingName(node, args.unit)
+    }
     if (args.lines === undefined && response.events.length === eventsMax) {
       environment.stderr(
         `jangada: only the latest ${eventsMax} events are shown; --unit and --machine find earlier ones\n`,

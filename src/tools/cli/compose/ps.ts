@@ -1,3 +1,4 @@
+import { listNames } from '../../../base/text/text.ts'
 import { blobOfImage, readableImageName } from '../../../base/units/blobs.ts'
 import {
   hasCompleted,
@@ -137,6 +138,12 @@ const canaryLines = ({ services }: ProjectRow): readonly string[] =>
       : `${service}: ${canaries} of ${wanted} containers run the new version. To update the others: jangada compose up; to undo: jangada compose rollback, with --to if the project has changed since`,
   )
 
+function oldContainerLines({ units }: ProjectRow): readonly string[] {
+  const names = units.flatMap(({ name, oldRun }) => (oldRun?.isReady ? containerNameOf(name) : []))
+  if (names.length === 0) return []
+  return [`${listNames([...new Set(names)])}: the old container still serves`]
+}
+
 export function printContainers(
   args: TableArguments,
   project: ProjectRow,
@@ -161,7 +168,8 @@ export function printContainers(
   const runs = project.services.flatMap(({ schedule }) =>
     schedule === undefined ? [] : runsText(schedule, args.environment.wallMs()),
   )
-  if (args.legend) args.environment.stderr([...canaryLines(project), ...runs])
+  if (args.legend)
+    args.environment.stderr([...oldContainerLines(project), ...canaryLines(project), ...runs])
   const example = rows.find(
     (row) => row.machineAddress !== null && !isOnLostMachine(row) && portsOf(row).includes('*'),
   )

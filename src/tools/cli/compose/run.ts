@@ -179,7 +179,11 @@ export const run = defineCommand({
     if (!detach || code !== 0) return
     if (args.json) return printJson(environment, { unit, code })
     environment.printLines([unit])
-    environment.stderr(`next: jangada logs ${unit}; to remove it: jangada destroy ${unit}\n`)
+    environment.stderr(
+      args.rm
+        ? `The container and its output are removed when it ends. Until then: jangada logs -f ${unit}\n`
+        : `next: jangada logs ${unit}; to remove it: jangada destroy ${unit}\n`,
+    )
   },
 })
 

@@ -15,6 +15,7 @@ import { type ProjectArguments, readState } from './project.ts'
 import { printContainers, statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { nameInProject } from '../../../base/units/projects.ts'
+import { startFaultOf } from '../../../base/units/run.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
@@ -182,10 +183,15 @@ async function failureLines(
   if (verdict === 'no-machine') return noMachineLines(node, state, unit ?? '')
   const where = state.units.find((row) => row.machine === machine)?.machineName
   const name = unit === undefined ? service : containerNameOf(unit) + (where ? ` on ${where}` : '')
+  const isMachineFault = state.units.some(
+    (row) => row.name === unit && startFaultOf(row) === 'machine',
+  )
   const back = state.number > 1 ? '; to go back: jangada compose rollback' : ''
   return [
     `${name} ${failureTexts[verdict]}: ${reason}`,
-    `next: jangada compose logs ${service}${back}`,
+    isMachineFault
+      ? 'next: the fault is on its machine: jangada doctor'
+      : `next: jangada compose logs ${service}${back}`,
   ]
 }
 

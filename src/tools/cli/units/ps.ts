@@ -82,6 +82,7 @@ const serviceColumns: readonly Column<Service>[] = [
 ]
 
 function unitStatusText(row: ServiceUnit): string {
+  if (row.oldRun?.isReady) return `${subStateText(row)},old-serves`
   if (hasCompleted(row)) return 'completed'
   return isActive(row) && row.health === 'starting' ? 'running,starting' : subStateText(row)
 }

@@ -48,9 +48,9 @@ interface NameOptions {
   /**
    * What the name of a service with replicas, such as `shop-web`, means to the command. `file`: the template, or the
    * instances for a project, which has no templates. `nothing`: the command does not change many units for one word.
-   * `permission`: the instances, but only for a project.
+   * `permission`: the instances, but only for a project. `silence`: the template, even for `compose run`.
    */
-  readonly service?: 'template' | 'instances' | 'file' | 'permission' | 'nothing'
+  readonly service?: 'template' | 'instances' | 'file' | 'permission' | 'silence' | 'nothing'
   /** The command also takes the name of a unit that does not exist. */
   readonly mayBeGone?: boolean
 }
@@ -59,6 +59,8 @@ const mayBeShort = (word: string): boolean =>
   /^[\w.:-]+$/.test(word) && withServiceSuffix(word) !== word
 
 const mayBeContainer = (word: string): boolean => mayBeShort(word) && /[.-]/.test(word)
+
+const mayBeProjectService = (word: string): boolean => /-.+@(?:\.service)?$/.test(word)
 
 const instancesOf = (service: string): string => service.replace('@', '@*')
 
@@ -72,14 +74,18 @@ export async function translateNames(
   words: readonly string[],
   { service = 'nothing', mayBeGone = service === 'nothing' }: NameOptions,
 ): Promise<readonly string[]> {
-  if (!words.some(mayBeShort)) return words
+  const needsReplicas = !mayBeGone && (service === 'instances' || service === 'file')
+  const mayMeanReplicas = (word: string) => needsReplicas && mayBeProjectService(word)
+  if (!words.some(mayBeShort) && !words.some(mayMeanReplicas)) return words
   const needsUnits = service !== 'nothing' || words.some(mayBeContainer)
   const { known, isComplete } = await readKnownNames(node, needsUnits)
   const isUnknown = (word: string) => mayBeShort(word) && known.meaningsOf(word).length === 0
-  const readsPast = mayBeGone && (service === 'instances' || service === 'template')
+  const readsPast = mayBeGone && ['instances', 'template', 'silence'].includes(service)
   const past = readsPast && words.some(isUnknown) ? await node.readNames({ removed: true }) : []
   const removed = new KnownNames(past, [])
   return words.flatMap((word) => {
+    if (mayMeanReplicas(word) && known.find(withServiceSuffix(word))?.project !== undefined)
+      return instancesOf(withServiceSuffix(word))
     if (!mayBeShort(word)) return word
     const meaning = onlyMeaningOf(known, word) ?? onlyMeaningOf(removed, word)
     if (meaning !== undefined) return unitsOf(known, meaning, { service, mayBeGone })
@@ -88,9 +94,22 @@ export async function translateNames(
       node.warn(unknownNameText(word, known.nearestTo(word)))
     const nearest = isComplete && !mayBeGone ? known.nearestTo(word) : undefined
     if (nearest === undefined) return word
-    throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${withServiceSuffix(word)} does not exist`, {
-      hint: `did you mean ${nearest}? To list the names: jangada ps --all`,
-    })
+    throw unknownNameError(word, nearest)
+  })
+}
+
+/** Throws JGD_UNIT_UNKNOWN if `word` is a single name, and nothing has that name now. */
+export async function requireExistingName(node: NodeClient, word: string): Promise<void> {
+  if (isPattern(word) || word.includes('{')) return
+  const { known, isComplete } = await readKnownNames(node, true)
+  if (isComplete && !known.exists(word))
+    throw unknownNameError(word, known.nearestTo(shortNameOf(word)))
+}
+
+function unknownNameError(word: string, nearest: string | undefined): JangadaError {
+  const start = nearest === undefined ? 'to' : `did you mean ${nearest}? To`
+  return new JangadaError('JGD_UNIT_UNKNOWN', `unit ${withServiceSuffix(word)} does not exist`, {
+    hint: `${start} list the names: jangada ps --all`,
   })
 }
 
@@ -143,6 +162,7 @@ function unitsOf(
       }
       return [name]
     case 'service':
+      if (service === 'silence') return [name]
       if (known.find(name)?.isOneOff) return replicaNames(name, 1)
       if (service === 'instances') return [instancesOf(name)]
       if (service === 'template') return [name]
@@ -159,6 +179,7 @@ function unitsOf(
         projectHint(meaning.project),
       )
     case 'project': {
+      if (service === 'silence') throw usageError(`${name} is a project`, `use --project ${name}`)
       if (service === 'permission') {
         throw usageError(
           `${name} is a project`,

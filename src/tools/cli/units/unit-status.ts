@@ -78,6 +78,7 @@ function stateLines(row: UnitRow, nowMs: number): string[] {
       ? []
       : [line('Machine', machineText(row.machine, row.machineAddress, { full: true }))]),
     line('Active', `${row.active} (${subStateText(row)})${since}${restarts}`),
+    ...(row.oldRun?.isReady ? [line('Update', 'the old container still serves')] : []),
     ...(row.health === undefined ? [] : [line('Health', row.health)]),
     ...(row.message === '' ? [] : [line('Message', row.message)]),
     ...(row.containerId === undefined
