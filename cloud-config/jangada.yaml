@@ -47,7 +47,7 @@ write_files:
       FileDescriptorStoreMax=1
       NotifyAccess=main
       Restart=always
-      # After 2 s without an acknowledged heartbeat, the fencer stops units with Fencing=stop. So a node that
+      # After as little as 2 s without an acknowledged heartbeat, the fencer stops units with Fencing=stop. So a node that
       # crashed must restart fast.
       RestartSec=200ms
       # The node exits within one second after SIGTERM. The cluster waits 15 s for it to start again.
