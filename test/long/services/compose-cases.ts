@@ -6,6 +6,7 @@ import path from 'node:path'
 import t from 'tap'
 import { jangadaPath, waitForNode } from '../../../rack/cluster.ts'
 import { readyMachines, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { requestNode } from '../../../rack/demo/view.ts'
 import { until } from '../../../rack/until.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 import {
@@ -122,7 +123,12 @@ await t.test('a migration runs once, after its database is healthy', async (t) =
   t.equal(await migrations(), 0)
 
   await shop.run('jangada compose exec db touch /ready')
-  await shop.waitUntilReported('db', 'app')
+  // A container that runs counts as ready only a second later, and `up` starts a service that is not ready.
+  await until(rack.clock, waitOptions('all services are ready'), async () => {
+    const text = await requestNode(rack, 'n1', 'GET', '/v1/services?project=shop')
+    const { services } = JSON.parse(text) as { services: { phase: string }[] }
+    return services.every(({ phase }) => phase === 'ready') || undefined
+  })
   t.notMatch(await shop.run('jangada compose up'), /created|updated|scaled|started/)
   t.equal(await migrations(), 1)
 
