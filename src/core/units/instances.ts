@@ -73,10 +73,12 @@ export const specifierOrEscape = /%|\\(?!["\n])/
 function parseSample(prefix: string, text: string, options: ParseOptions): Parsed | undefined {
   if (specifierOrEscape.test(text.replace(nameFlag, ' '))) return undefined
   if (withoutQuotes(text).includes(sampleNumber)) return undefined
-  const [sample, control] = [sampleNumber, controlNumber].map((number) => {
+  const parseInstance = (number: string): Parsed | undefined => {
     const parsed = parseUnit(`${prefix}@${number}.service`, text, options)
     return parsed.ok && parsed.spec.runsAs === 'container' ? (parsed as Parsed) : undefined
-  })
+  }
+  const sample = parseInstance(sampleNumber)
+  const control = parseInstance(controlNumber)
   if (sample === undefined || control === undefined) return undefined
   // Another command may name the container of one instance, or be a hook for one instance.
   if (sample.options.some(({ name }) => name.startsWith('Exec') && name !== 'ExecStart'))
