@@ -59,7 +59,7 @@ export interface FencerActions {
 }
 
 interface PendingKill extends FencedContainer, GuardedContainer {
-  readonly killAtMs: number
+  killAtMs: number
   hasStopSignal: boolean
 }
 
@@ -97,6 +97,7 @@ export class FencerState {
    */
   addSuspendedTime(forMs: number): void {
     this.#acknowledgedMs -= forMs
+    for (const pending of this.#fenced.values()) pending.killAtMs -= forMs
   }
 
   takeActions(nowMs: number): FencerActions {
@@ -113,11 +114,9 @@ export class FencerState {
 
   /** When to call `takeActions` next; undefined while no container is guarded or fenced. */
   nextActionMs(nowMs: number): number | undefined {
-    const timeoutMs = Math.min(...this.#guarded.values().map((each) => each.timeoutMs))
-    const deadlineMs = this.#guarded.size > 0 ? this.#acknowledgedMs + timeoutMs : undefined
-    return this.#fenced.size > 0
-      ? Math.min(nowMs + killEveryMs, deadlineMs ?? Infinity)
-      : deadlineMs
+    const timesMs = [...this.#guarded.values()].map((each) => this.#acknowledgedMs + each.timeoutMs)
+    if (this.#fenced.size > 0) timesMs.push(nowMs + killEveryMs)
+    return timesMs.length === 0 ? undefined : Math.min(...timesMs)
   }
 
   #fenceIfExpired(nowMs: number): void {

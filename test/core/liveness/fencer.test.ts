@@ -110,3 +110,11 @@ t.test('each container has its own deadline', async (t) => {
   t.equal(fencer.nextActionMs(8990), 9000)
   t.same(fencer.takeActions(9000).kill, ['db', 'patient'])
 })
+
+t.test('a suspension counts towards a grace period that has begun', async (t) => {
+  const fencer = new FencerState()
+  fencer.handle(request(1000, [slowContainer]), 0)
+  t.same(fencer.takeActions(1000).kill, [])
+  fencer.addSuspendedTime(60_000)
+  t.same(fencer.takeActions(1001).kill, ['slow'])
+})
