@@ -7,6 +7,7 @@
  * The machines of a frame share its fate, so no heartbeat may be able to fail it. `acceptHeartbeat` bounds each
  * heartbeat, each machine has its own limit of unanswered heartbeats, and a full frame is sent early.
  */
+import { Counts } from '../../base/collections/counts.ts'
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
@@ -108,8 +109,8 @@ export class HeartbeatRelay {
   #waiting: PendingHeartbeat[] = []
   /** Invariant: the number of conditions in `#waiting`. */
   #waitingConditions = 0
-  /** The number of each machine's heartbeats without a verdict. Invariant: 1 to `unansweredPerMachineMax`. */
-  readonly #unanswered = new Map<MachineId, number>()
+  /** The number of each machine's heartbeats without a verdict. Invariant: at most `unansweredPerMachineMax`. */
+  readonly #unanswered = new Counts<MachineId>()
   /** The last heartbeat of each agent that has not announced its stop. */
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
   /** The timer for the next frame. Invariant: it is defined if and only if heartbeats are waiting. */
@@ -159,16 +160,13 @@ export class HeartbeatRelay {
     peer?: PeerIdentity,
   ): Promise<AgentHeartbeatResponse> {
     if (this.#options.store() === undefined) throw notMemberError()
-    const unanswered = this.#unanswered.get(machine as MachineId) ?? 0
-    if (!isMachineId(machine) || unanswered >= unansweredPerMachineMax)
+    if (!isMachineId(machine) || this.#unanswered.get(machine) >= unansweredPerMachineMax)
       throw new JangadaError('JGD_OVERLOADED', 'too many heartbeats of this machine are waiting')
-    this.#unanswered.set(machine, unanswered + 1)
+    this.#unanswered.increment(machine)
     try {
       return await this.#addToFrame(machine, body, peer)
     } finally {
-      const left = (this.#unanswered.get(machine) ?? 1) - 1
-      if (left > 0) this.#unanswered.set(machine, left)
-      else this.#unanswered.delete(machine)
+      this.#unanswered.decrement(machine)
     }
   }
 

@@ -1,4 +1,5 @@
 /** Passes the reports of agents on to the leader, so that the leader needs no connection to each machine. */
+import { Counts } from '../../base/collections/counts.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -31,8 +32,8 @@ export interface ReportRelayOptions {
 
 export class ReportRelay {
   readonly #options: ReportRelayOptions
-  /** Invariant: each number is 1 to `inFlightPerMachineMax`. */
-  readonly #inFlight = new Map<string, number>()
+  /** The batches of each machine. Invariant: at most `inFlightPerMachineMax`. */
+  readonly #inFlight = new Counts<string>()
   readonly #warnings: TokenBucket
 
   constructor(options: ReportRelayOptions) {
@@ -53,29 +54,25 @@ export class ReportRelay {
 
   /** `machine` is the identity in the agent's certificate. Rejects with JGD_OVERLOADED, or like `callLeader`. */
   async receive(machine: string, batch: ReportBatch): Promise<ReportReceipt> {
-    const inFlight = this.#inFlight.get(machine) ?? 0
-    if (inFlight >= inFlightPerMachineMax)
+    if (this.#inFlight.get(machine) >= inFlightPerMachineMax)
       throw new JangadaError('JGD_OVERLOADED', 'too many reports of this machine are waiting')
-    this.#inFlight.set(machine, inFlight + 1)
+    this.#inFlight.increment(machine)
     try {
       const request = { machine, batch: this.#accept(machine, batch) }
       return await this.#options.forwarder.callLeader(relayReportCall, request)
     } finally {
-      const left = (this.#inFlight.get(machine) ?? 1) - 1
-      if (left > 0) this.#inFlight.set(machine, left)
-      else this.#inFlight.delete(machine)
+      this.#inFlight.decrement(machine)
     }
   }
 
-  #accept(
-    machine: string,
-    { position: { run, sequence }, bootId, reports: all }: ReportBatch,
-  ): ReportBatch {
+  /** Copies only the known fields and the valid reports. */
+  #accept(machine: string, batch: ReportBatch): ReportBatch {
     const { clock, log } = this.#options
-    const reports = acceptReports(all)
-    const dropped = all.length - reports.length
+    const reports = acceptReports(batch.reports)
+    const dropped = batch.reports.length - reports.length
     if (dropped > 0 && this.#warnings.take(clock.monotonicMs()))
       log.warn('dropped unit states that are invalid or too large', { machine, dropped })
-    return { position: { run, sequence }, bootId, reports }
+    const { run, sequence } = batch.position
+    return { position: { run, sequence }, bootId: batch.bootId, reports }
   }
 }

@@ -3,6 +3,7 @@
  * snapshot is complete, durable and in use. The last two snapshots are kept. If one of them is
  * damaged, nothing is lost as long as the log still has all entries after the intact snapshot.
  */
+import { Counts } from '../../base/collections/counts.ts'
 import { assert } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import type { Index } from '../../base/ids.ts'
@@ -61,7 +62,7 @@ export class SnapshotFiles {
   readonly #staged = new Map<string, string>()
   #stageCount = 0
   /** The number of readers of each file. A file that is being read is not removed. */
-  readonly #readers = new Map<string, number>()
+  readonly #readers = new Counts<string>()
 
   constructor(disk: Disk, paths: WalPaths, identity: WalIdentity) {
     this.#disk = disk
@@ -183,7 +184,7 @@ export class SnapshotFiles {
     const snapshot = this.#kept.findLast((each) => each.index === index)
     if (snapshot === undefined) return undefined
     const path = this.#path(snapshot, suffix)
-    this.#readers.set(path, (this.#readers.get(path) ?? 0) + 1)
+    this.#readers.increment(path)
     return { snapshot, pieces: this.#pieces(path) }
   }
 
@@ -199,9 +200,7 @@ export class SnapshotFiles {
     } catch (error) {
       throw isDiskFailure(error) ? diskErrorOf('reading a snapshot', error) : error
     } finally {
-      const readers = (this.#readers.get(path) ?? 1) - 1
-      if (readers === 0) this.#readers.delete(path)
-      else this.#readers.set(path, readers)
+      this.#readers.decrement(path)
     }
   }
 

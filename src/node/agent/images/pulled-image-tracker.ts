@@ -1,4 +1,5 @@
 /** Remembers, in memory and on disk, which images the agent pulled for units. */
+import { Counts } from '../../../base/collections/counts.ts'
 import type { ImageFacts } from '../../../base/units/engine-facts.ts'
 import { describeError } from '../../../base/errors.ts'
 import { normalizeImageName } from '../../../core/image-gc/image-names.ts'
@@ -44,8 +45,8 @@ export class PulledImageTracker {
   #hasUnsavedChanges = false
   /** Images that the containers of units use. */
   #inUse: ReadonlySet<string> = new Set()
-  /** The number of this process's unfinished pulls, by image name. Invariant: each count is above 0. */
-  readonly #pulling = new Map<string, number>()
+  /** The number of this process's unfinished pulls, by image name. */
+  readonly #pulling = new Counts<string>()
 
   constructor(options: PulledImageTrackerOptions) {
     this.#options = options
@@ -75,9 +76,8 @@ export class PulledImageTracker {
     await this.#load()
     const name = normalizeImageName(reference)
     const idBefore = await containers.imageId(reference)
-    const count = this.#pulling.get(name) ?? 0
-    this.#pulling.set(name, count + 1)
-    if (count === 0) this.#recordPullStart(name, idBefore)
+    this.#pulling.increment(name)
+    if (this.#pulling.get(name) === 1) this.#recordPullStart(name, idBefore)
     this.#options.onPullStarted()
     try {
       return await fetch()
@@ -149,9 +149,7 @@ export class PulledImageTracker {
 
   /** Records which image the pull fetched. If the engine does not answer, `save` asks again later. */
   async #recordPullEnd(name: string): Promise<void> {
-    const otherPulls = (this.#pulling.get(name) ?? 1) - 1
-    if (otherPulls === 0) this.#pulling.delete(name)
-    else this.#pulling.set(name, otherPulls)
+    this.#pulling.decrement(name)
     try {
       const id = await this.#options.containers.imageId(name)
       this.#set(recordPullEnd(this.#pulledImages, name, id, this.#options.clock.wallMs()))

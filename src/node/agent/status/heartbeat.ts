@@ -6,6 +6,7 @@
  * The first heartbeat is sent as soon as the agent starts. It does not wait
  * for the engine or the store.
  */
+import { Counts } from '../../../base/collections/counts.ts'
 import { memoize } from '../../../base/collections/memoize.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { KnownMachines } from '../../cluster-state/known-machines.ts'
@@ -98,7 +99,7 @@ export class HeartbeatLoop {
   #spareUsedMs = -Infinity
   /** Since when the spare has got every heartbeat, and acknowledged none. */
   #spareSilentSinceMs = Infinity
-  readonly #unanswered = new Map<MachineId, number>()
+  readonly #unanswered = new Counts<MachineId>()
   /** For each voter, when it last answered. One whose answers are slow but steady is not late. */
   readonly #answeredMs = new Map<MachineId, number>()
   /** The highest term in any response. Responses with a lower term come from deposed leaders. */
@@ -131,7 +132,7 @@ export class HeartbeatLoop {
     this.#sleeper = new Sleeper(clock, signal)
     while (!signal.aborted && !this.#isStopping) {
       const sentMs = clock.monotonicMs()
-      void this.#sendAll(this.#targets(), {})
+      void this.#sendAll(this.#chooseTargets(), {})
       const { agentHeartbeatMs } = deadlines(machines.readyCount)
       const isWoken = await this.#sleeper.sleep(untilTickMs(clock, agentHeartbeatMs))
       if (!isWoken) continue
@@ -155,8 +156,6 @@ export class HeartbeatLoop {
     // Send no further heartbeat: it would revoke the announcement.
     this.#isStopping = true
     const others = transport.targets().filter(({ machine }) => machine !== machineId)
-    // Send the announcement even to a voter with many unanswered heartbeats: no later heartbeat will carry it.
-    this.#unanswered.clear()
     const stopWaiting = new AbortController()
     // Each voter has its own attempts, so a voter that answers late does not delay the messages to the
     // others.
@@ -176,27 +175,32 @@ export class HeartbeatLoop {
     stopWaiting.abort()
   }
 
-  #targets(): readonly HeartbeatTarget[] {
-    const { transport, machineId, machines, clock } = this.#options
-    const all = spreadTargets(transport.targets(), machineId)
-    const first =
-      all.find(({ machine, isLearner }) => machine === machineId && !isLearner) ?? all[0]
-    const others = all.filter(({ machine }) => machine !== first?.machine)
-    const nowMs = clock.monotonicMs()
-    const { agentHeartbeatMs, hungMs } = deadlines(machines.readyCount)
+  /** After this time without an answer, a voter is late. */
+  get #lateMs(): number {
+    const { agentHeartbeatMs, hungMs } = deadlines(this.#options.machines.readyCount)
+    const marginMs = Math.max(agentHeartbeatMs / 2, this.#roundTripMs)
     // A slow cluster gets more time, but the spare must still take over before the machine is lost.
-    const lateMs = Math.min(
-      hungMs / 2,
-      Math.max(1.5 * agentHeartbeatMs, agentHeartbeatMs + this.#roundTripMs),
-    )
-    const isFirstLate =
-      nowMs - ((first && this.#answeredMs.get(first.machine)) ?? -Infinity) > lateMs
+    return Math.min(agentHeartbeatMs + marginMs, hungMs / 2)
+  }
+
+  #chooseTargets(): readonly HeartbeatTarget[] {
+    const { transport, machineId, clock } = this.#options
+    const all = spreadTargets(transport.targets(), machineId)
+    const ownVoter = all.find(({ machine, isLearner }) => machine === machineId && !isLearner)
+    const first = ownVoter ?? all[0]
+    if (first === undefined) return []
+    const nowMs = clock.monotonicMs()
+    const answeredMs = this.#answeredMs.get(first.machine) ?? -Infinity
+    const isFirstLate = nowMs - answeredMs > this.#lateMs
+
+    const others = all.filter(({ machine }) => machine !== first.machine)
     const at = others.findIndex(
       ({ machine, isLearner }) => machine === this.#spare && (isFirstLate || !isLearner),
     )
-    const isReplaced = at < 0 || nowMs - this.#spareSilentSinceMs > lateMs
+    const isReplaced = at < 0 || nowMs - this.#spareSilentSinceMs > this.#lateMs
     const spare = others[isReplaced ? (at + 1) % others.length : at]
-    if (first === undefined || spare === undefined) return all
+    if (spare === undefined) return all
+
     const needsSpare =
       first.machine === machineId || isFirstLate || nowMs - this.#spareUsedMs > keepConnectedEveryMs
     if (isReplaced || !needsSpare) this.#spareSilentSinceMs = Infinity
@@ -231,9 +235,9 @@ export class HeartbeatLoop {
   async #send(target: HeartbeatTarget, heartbeat: Heartbeat): Promise<boolean> {
     const { transport, clock, log, metrics } = this.#options
     const { machine } = target
-    const unanswered = this.#unanswered.get(machine) ?? 0
-    if (unanswered >= unansweredMax) return false
-    this.#unanswered.set(machine, unanswered + 1)
+    // A stop is announced even to a voter with many unanswered heartbeats: no later heartbeat will carry it.
+    if (this.#unanswered.get(machine) >= unansweredMax && !heartbeat.agentStops) return false
+    this.#unanswered.increment(machine)
     const sentMs = clock.monotonicMs()
     try {
       this.#handleResponse(machine, await transport.send(target, heartbeat), sentMs)
@@ -257,9 +261,7 @@ export class HeartbeatLoop {
       }
       return isReceived
     } finally {
-      const stillUnanswered = (this.#unanswered.get(machine) ?? 1) - 1
-      if (stillUnanswered > 0) this.#unanswered.set(machine, stillUnanswered)
-      else this.#unanswered.delete(machine)
+      this.#unanswered.decrement(machine)
     }
   }
 
