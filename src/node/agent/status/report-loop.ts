@@ -82,8 +82,8 @@ export class ReportLoop {
     while (!signal.aborted && this.#voter !== undefined && clock.monotonicMs() >= this.#retryAtMs) {
       const sentMs = clock.monotonicMs()
       const due = reports.reportsToSend(sentMs, machines.readyCount)
-      if (due.reports.length === 0) return
-      if (await this.#send(this.#voter, due.reports)) reports.markAcknowledged(due.versions)
+      if (due.length === 0) return
+      if (await this.#send(this.#voter, due)) reports.markAcknowledged(due)
       else this.#backOff()
       const nextMs = sentMs + combineChangesMs(machines.readyCount)
       await sleep(clock, Math.max(0, nextMs - clock.monotonicMs()), signal)

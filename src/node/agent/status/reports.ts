@@ -23,10 +23,10 @@ const goneMax = 1024
 
 interface Entry {
   readonly report: UnitReport
-  /** Grows with each change of the report. */
-  readonly version: number
   readonly sinceMs: number
   readonly hold: Hold
+  /** Reset when the report is to be repeated. */
+  isAcknowledged: boolean
 }
 
 interface Hold {
@@ -38,9 +38,6 @@ interface Hold {
 
 export class Reports {
   readonly #entries = new Map<string, Entry>()
-  /** The last acknowledged version of each unit's report. Invariant: at most the version in `#entries`. */
-  readonly #acknowledged = new Map<string, number>()
-  #version = 0
   #resendAtMs = -Infinity
   #resendAllAtMs = -Infinity
   /** When the last repetition for a new leader was or is due. */
@@ -73,35 +70,26 @@ export class Reports {
     )
   }
 
-  /**
-   * The reports for one batch, beginning with the oldest. Pass `versions` to `markAcknowledged` once the
-   * batch is acknowledged.
-   */
-  reportsToSend(
-    nowMs: number,
-    machines: number,
-  ): {
-    reports: readonly UnitReport[]
-    versions: ReadonlyMap<string, number>
-  } {
+  /** The reports for one batch, beginning with the oldest. */
+  reportsToSend(nowMs: number, machines: number): readonly UnitReport[] {
     if (nowMs >= Math.min(this.#resendAtMs, this.#resendAllAtMs)) this.#resend(nowMs, machines)
     const reports: UnitReport[] = []
-    const versions = new Map<string, number>()
     let bytes = 0
-    for (const [unit, { report, version, hold }] of this.#entries) {
+    for (const { report, hold, isAcknowledged } of this.#entries.values()) {
       if (reports.length >= reportsPerBatchMax) break
-      if (this.#acknowledged.get(unit) === version || nowMs < hold.untilMs) continue
+      if (isAcknowledged || nowMs < hold.untilMs) continue
       bytes += bytesOfReport(report)
       if (bytes > batchBytesMax) break
       reports.push(report)
-      versions.set(unit, version)
     }
-    return { reports, versions }
+    return reports
   }
 
-  markAcknowledged(versions: ReadonlyMap<string, number>): void {
-    for (const [unit, version] of versions) {
-      if (this.#entries.has(unit)) this.#acknowledged.set(unit, version)
+  /** Takes a result of `reportsToSend`. A unit whose report has changed since then stays due. */
+  markAcknowledged(sent: readonly UnitReport[]): void {
+    for (const report of sent) {
+      const entry = this.#entries.get(report.kind === 'gone' ? report.unit : report.state.unit)
+      if (entry?.report === report) entry.isAcknowledged = true
     }
   }
 
@@ -117,18 +105,18 @@ export class Reports {
     const isAll = nowMs >= this.#resendAllAtMs
     this.#resendAtMs = nowMs + resendEveryMs
     if (isAll) this.#resendAllAtMs = nowMs + resendActiveEveryMs(machines)
-    for (const [unit, { report, sinceMs }] of this.#entries) {
+    for (const [unit, entry] of this.#entries) {
+      const { report, sinceMs } = entry
       if (!isAll && report.kind === 'state' && isActive(report.state)) continue
       const isOld = report.kind === 'gone' && nowMs - sinceMs >= rememberGoneMs
-      if (this.#acknowledged.delete(unit) && isOld) this.#entries.delete(unit)
+      if (entry.isAcknowledged && isOld) this.#entries.delete(unit)
+      else entry.isAcknowledged = false
     }
   }
 
   #put(unit: string, report: UnitReport, nowMs: number, hold: Hold): void {
-    this.#version += 1
     this.#entries.delete(unit)
-    this.#entries.set(unit, { report, version: this.#version, sinceMs: nowMs, hold })
-    this.#acknowledged.delete(unit)
+    this.#entries.set(unit, { report, sinceMs: nowMs, hold, isAcknowledged: false })
     if (this.#entries.size <= goneMax) return
     const goneEntries = [...this.#entries].filter(([, entry]) => entry.report.kind === 'gone')
     for (const [oldest] of goneEntries.slice(0, Math.max(0, goneEntries.length - goneMax))) {

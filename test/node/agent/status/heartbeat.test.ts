@@ -361,9 +361,9 @@ t.test(
     reports.set({ unit: 'failed', run: runs.failed } as UnitStateRecord, 0)
     const sent: string[] = []
     for (let nowMs = 0; nowMs < 600_000; nowMs += 1000) {
-      const { versions } = reports.reportsToSend(nowMs, 2000)
-      sent.push(...versions.keys())
-      reports.markAcknowledged(versions)
+      const due = reports.reportsToSend(nowMs, 2000)
+      for (const report of due) if (report.kind === 'state') sent.push(report.state.unit)
+      reports.markAcknowledged(due)
     }
     t.match(
       Object.groupBy(sent, (unit) => unit),

@@ -114,9 +114,9 @@ t.test('an agent splits long states among batches, so that a member drops none',
     reports.set({ ...runningState(unit, machineId('a'.repeat(32))), ...texts }, 0)
   let received = 0
   for (let batch = 0; batch < 10; batch += 1) {
-    const { reports: due, versions } = reports.reportsToSend(0, 1)
+    const due = reports.reportsToSend(0, 1)
     received += acceptReports(due).length
-    reports.markAcknowledged(versions)
+    reports.markAcknowledged(due)
   }
   t.equal(received, units.length)
 })
