@@ -1,7 +1,7 @@
 /**
  * The agent makes this machine run the units that are placed on it, reports their states, and sends heartbeats to
  * show that the machine is alive. `core/reconcile` decides which actions are needed. This file reads the
- * state of the machine, carries the actions out and reports the result.
+ * state of the machine and carries the actions out. `status/unit-reporter.ts` reports the result.
  *
  * After a restart, the agent finds what it needs in the labels of the containers, in the store, and in the
  * state directory (for example which images it pulled for units). Stopping or killing the agent does not affect any
@@ -11,8 +11,6 @@ import { once } from '../../base/collections/memoize.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { type UnitName, unitName } from '../../base/ids.ts'
-import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
-import { checkResultOf, hasFailedHook } from '../../base/units/run.ts'
 import type { EndedInstances } from '../../core/jobs/results.ts'
 import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordFailedHook, recordImagePull } from '../../core/reconcile/history.ts'
@@ -20,12 +18,7 @@ import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
 import { stopInOrder } from '../../core/reconcile/stop-order.ts'
 import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
-import type {
-  DesiredUnit,
-  HookFailure,
-  UnitState,
-  UnitHistory,
-} from '../../core/reconcile/types.ts'
+import type { DesiredUnit, HookFailure, UnitHistory } from '../../core/reconcile/types.ts'
 import { machines } from '../../core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
@@ -49,8 +42,7 @@ import { EngineFailuresFile } from './engine/failures-file.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './images/gc.ts'
-import { JobInstances, stateHoldMs } from './job-instances.ts'
-import { LastOutputLines } from './logs/last-output-lines.ts'
+import { JobInstances } from './job-instances.ts'
 import { UnlistedContainers } from './engine/unlisted-containers.ts'
 import { UnitRuns } from './logs/unit-runs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
@@ -65,7 +57,7 @@ import { stopNoticeTimeoutMsMin, HeartbeatLoop } from './status/heartbeat.ts'
 import { Registration } from './status/registration.ts'
 import { writeEvent } from './status/write-event.ts'
 import { type RetryContext, retryUntilDone } from './retry.ts'
-import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './stored-units.ts'
+import { readReportedStates } from './stored-units.ts'
 import { Reports } from './status/reports.ts'
 import {
   historyAfterStart,
@@ -74,8 +66,7 @@ import {
   type StartOutcome,
 } from './starts/starts.ts'
 import { StuckContainers } from './engine/stuck-containers.ts'
-import { stateAfterReboot, stateOf } from './status/unit-state.ts'
-import { UnitEvents } from './status/unit-events.ts'
+import { type ReconciledUnits, UnitReporter } from './status/unit-reporter.ts'
 import { ExitsWhileEngineDown } from './engine/exits-while-engine-down.ts'
 import { Usage, type UsageContext } from './status/usage.ts'
 import { ActionRunner, type PostStartAction } from './action-runner.ts'
@@ -120,8 +111,6 @@ export class Agent {
   readonly #fence: Fence
   readonly #hostUnits: HostUnitRunner
   readonly #registration: Registration
-  readonly #reportRemovedUnitsTask: CoalescedTask
-  readonly #removedPlacements = new RemovedPlacements()
   readonly #foreignContainers: ForeignContainers
   readonly #imageGc: ImageGc
   readonly #volumeGuard: VolumeGuard
@@ -132,8 +121,7 @@ export class Agent {
   readonly #exitsWhileEngineDown: ExitsWhileEngineDown
   readonly #stuckContainers: StuckContainers
   readonly #hostFacts: () => Promise<HostFacts>
-  readonly #lastOutputLines: LastOutputLines
-  readonly #unitEvents: UnitEvents
+  readonly #reporter: UnitReporter
   readonly #unitSecrets: UnitSecrets
   readonly #resources: UnitResources
   readonly #attachments: Attachments
@@ -161,7 +149,6 @@ export class Agent {
     const { clock, log, host } = options
     this.#hostFacts = once(() => host.facts())
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
-    this.#reportRemovedUnitsTask = new CoalescedTask(() => this.#reportGoneUnits())
     this.#placedUnits = this.#createPlacedUnits()
     this.#resources = this.#createResources()
     this.#engineWatch = new EngineWatch({
@@ -170,13 +157,12 @@ export class Agent {
       log,
       onChange: (cause) => this.#reconcile(cause),
       onConnected: (info) => this.#engineConnected(info),
-      onOutOfMemory: (container) => this.#containerOutOfMemory(container),
+      onOutOfMemory: (container) => this.#reporter.onOutOfMemory(container),
     })
-    this.#unitEvents = new UnitEvents(options.facts.name)
     this.#foreignContainers = new ForeignContainers(options)
     this.#hostPorts = new HostPorts(options)
     this.#unitSecrets = new UnitSecrets(options)
-    this.#lastOutputLines = this.#createLastOutputLines()
+    this.#reporter = this.#createReporter()
     this.#dataMounts = new DataMounts({
       ...options,
       enginePath: this.#enginePath,
@@ -364,15 +350,8 @@ export class Agent {
     return this.#reports.states
   }
 
-  /**
-   * Whether the unit is an instance of a job, according to its spec. After the placement is deleted, this checks the
-   * container's label instead, because the container exists for a moment longer.
-   */
-  isJobInstance({ unit, hash, containerId }: UnitStateRecord): boolean {
-    const spec = this.#placedUnits.specOf(unit as UnitName, hash)
-    if (spec !== undefined) return spec.job !== undefined
-    const container = this.#engineWatch.containers?.find(({ id }) => id === containerId)
-    return container !== undefined && jobOf(container) !== undefined
+  isJobInstance(state: UnitStateRecord): boolean {
+    return this.#reporter.isJobInstance(state)
   }
 
   /** Refreshes the container list first, because a container's exit event may not have arrived yet. */
@@ -410,8 +389,8 @@ export class Agent {
         this.#resources.clusterSocket.update(desired)
         this.#reconcile('placements')
       },
-      onListed: () => this.#reportRemovedUnitsTask.request(),
-      onPlacementRemoved: (unit) => this.#removedPlacements.add(unit),
+      onListed: () => this.#reporter.onPlacementsListed(),
+      onPlacementRemoved: (unit) => this.#reporter.onPlacementRemoved(unit),
     })
   }
 
@@ -452,11 +431,16 @@ export class Agent {
     }
   }
 
-  #createLastOutputLines(): LastOutputLines {
-    return new LastOutputLines({
+  #createReporter(): UnitReporter {
+    return new UnitReporter({
       ...this.#options,
+      reports: this.#reports,
+      placedUnits: this.#placedUnits,
+      lastContainerList: () => this.#engineWatch.containers,
       redact: (unit, text) => this.#unitSecrets.redact(unit, text),
-      onChange: () => this.#reconcile('work'),
+      onLastLineRead: () => this.#reconcile('work'),
+      onContainerChanged: (state, container) => this.#containerChanged(state, container),
+      onEvent: (event) => void this.#writeEvent(event),
     })
   }
 
@@ -679,11 +663,7 @@ export class Agent {
         })
       },
       onPostStartFailed: (action, failure) => this.#recordFailedHook(action, failure),
-      onPreStopFailed: (unit, failure) => {
-        const nowMs = clock.monotonicMs()
-        const events = this.#unitEvents.preStopFailed({ unit, machine: machineId }, failure, nowMs)
-        for (const event of events) void this.#writeEvent(event)
-      },
+      onPreStopFailed: (unit, failure) => this.#reporter.onPreStopFailed(unit, failure),
       onStuck: (unit, id, error) => this.#stuckContainers.add(unit, id, error),
       onChange: () => this.#reconcile('work'),
     })
@@ -772,8 +752,14 @@ export class Agent {
     const hostResult = this.#hostUnits.reconcile(byKind, containers, result)
     const unitStates = new Map([...result.unitStates, ...hostResult.unitStates])
     this.#history = result.history
-    const byName = new Map(desired.map((unit) => [unit.name, unit]))
-    const hasChanged = this.#publish(unitStates, byName, nowMs)
+    const hasChanged = this.#publish({
+      unitStates,
+      placed: new Map(desired.map((unit) => [unit.name, unit])),
+      histories: result.history,
+      previousStates: reported,
+      bootId: actionRunner.bootId,
+      nowMs,
+    })
     // A unit whose file is still being read has no new state yet.
     const isUnreported = (unit: UnitName) => result.history.has(unit) && !unitStates.has(unit)
     if (containers !== undefined)
@@ -786,13 +772,14 @@ export class Agent {
     if (hasChanged) this.#reportLoop.sendSoon()
     this.#foreignContainers.report(result.foreignContainerIds)
     metrics.gauge('jangada_agent_units', unitStates.size)
+    this.#scheduleReconcile([result.nextReconcileMs, hostResult.nextReconcileMs], nowMs)
+  }
+
+  #scheduleReconcile(timesMs: readonly (number | undefined)[], nowMs: number): void {
     this.#reconcileTimer?.cancel()
-    const nextMs = Math.min(
-      result.nextReconcileMs ?? Infinity,
-      hostResult.nextReconcileMs ?? Infinity,
-    )
-    this.#reconcileTimer =
-      nextMs === Infinity ? undefined : clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
+    const nextMs = Math.min(...timesMs.filter((each) => each !== undefined))
+    if (nextMs === Infinity) return
+    this.#reconcileTimer = this.#options.clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
   }
 
   #withStops(placed: readonly DesiredUnit[]): readonly DesiredUnit[] {
@@ -819,129 +806,29 @@ export class Agent {
   /** The engine may need minutes to start. The stored states would count as ready for that long. */
   #reportReboot(): void {
     if (this.isEngineReachable) return
-    const { clock } = this.#options
-    const reported = new Set(this.#reports.states.map(({ unit }) => unit))
-    for (const [unit, stored] of this.#previousStates ?? []) {
-      const state = stateAfterReboot(stored, clock.wallMs())
-      if (state !== undefined && !reported.has(unit)) this.#reports.set(state, clock.monotonicMs())
-    }
+    this.#reporter.reportReboot(this.#previousStates ?? new Map())
     this.#reportLoop.sendSoon()
   }
 
-  /** Updates the reported unit states and writes events. Returns true when a report has changed. */
-  #publish(
-    unitStates: ReadonlyMap<UnitName, UnitState>,
-    placed: ReadonlyMap<UnitName, DesiredUnit>,
-    nowMs: number,
-  ): boolean {
-    const reportedStates = new Map(this.#reports.states.map((state) => [state.unit, state]))
-    let hasChanged = false
-    this.#lastOutputLines.keepOnly(unitStates)
-    this.#unitEvents.keepOnly(unitStates)
+  /** Reports the units, and forgets those that are gone. Returns true when a report has changed. */
+  #publish(units: ReconciledUnits): boolean {
+    const { unitStates, placed } = units
     this.#unlistedContainers.keepOnly(unitStates)
-    let unhealthyCount = 0
-    for (const [unit, unitState] of unitStates) {
-      const history = this.#history.get(unit)
-      const spec = this.#placedUnits.specOf(unit, history?.hash ?? '')
-      const isJobInstance = spec?.job !== undefined
-      const before = reportedStates.get(unit)
-      const state = this.#recordOf(unit, unitState, placed.get(unit), before)
-      // A failed hook may cause a rollback at once, which keeps only the first message.
-      if (hasFailedHook(state) && this.#lastOutputLines.awaitsLine(unit)) continue
-      hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec, state)) || hasChanged
-      if (checkResultOf(state) === 'unhealthy' && !isJobInstance) unhealthyCount += 1
-      const isOneOff = spec?.waitsForAttach
-      const known = before ?? this.#previousStates?.get(unit)
-      const events = this.#unitEvents.stateChanged(known, state, history, nowMs, isOneOff)
-      if (events.length > 0 && !this.isJobInstance(state))
-        for (const event of events) void this.#writeEvent(event)
-      if (state.containerId !== reportedStates.get(unit)?.containerId)
-        this.#containerChanged(state, nowMs)
-    }
-    this.#options.metrics.gauge('jangada_agent_unhealthy_units', unhealthyCount)
-    for (const unit of reportedStates.keys()) {
-      const name = unit as UnitName
-      if (unitStates.has(name) || placed.has(name)) continue
-      // Report a unit as gone only while the engine answers: otherwise its container may still exist.
-      if (this.#engineWatch.containers !== undefined)
-        hasChanged = this.#reports.setGone(unit, nowMs) || hasChanged
-    }
-    if (this.#engineWatch.containers === undefined) return hasChanged
-    this.#unitSecrets.keepOnly({
-      has: (unit) => placed.has(unit as UnitName) || unitStates.has(unit as UnitName),
-    })
-    for (const unit of this.#removedPlacements.removeGoneUnits(placed, unitStates)) {
-      hasChanged = this.#reports.setGone(unit, nowMs) || hasChanged
+    const hasChanged = this.#reporter.report(units)
+    if (this.isEngineReachable) {
+      this.#unitSecrets.keepOnly({
+        has: (unit) => placed.has(unit as UnitName) || unitStates.has(unit as UnitName),
+      })
     }
     return hasChanged
   }
 
-  #recordOf(
-    unit: UnitName,
-    unitState: UnitState,
-    placed: DesiredUnit | undefined,
-    before: UnitStateRecord | undefined,
-  ): UnitStateRecord {
-    const history = this.#history.get(unit)
-    // The message of a recorded end has the container's last output already, and so has the result of a job instance.
-    const isJobInstance = this.#placedUnits.specOf(unit, history?.hash ?? '')?.job !== undefined
-    const message =
-      isJobInstance || placed?.ended !== undefined
-        ? unitState.message
-        : this.#lastOutputLines.explain(unit, history, unitState)
-    // A run outlasts its agent only if it has a container, or follows a restart, whose time must stay.
-    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0
-    const adopted = isAdopted ? this.#previousStates?.get(unit) : undefined
-    return stateOf(
-      unit,
-      { ...unitState, message },
-      {
-        machine: this.#options.machineId,
-        history,
-        placed,
-        lastReported: before ?? adopted,
-        bootId: this.#actionRunner?.bootId ?? '',
-        wallMs: this.#options.clock.wallMs(),
-      },
-    )
-  }
-
-  #containerChanged(state: UnitStateRecord, monotonicMs: number): void {
-    const container = this.#engineWatch.containers?.find(({ id }) => id === state.containerId)
-    if (container === undefined) return
-    if (container.state === 'running')
-      this.#unlistedContainers.setLatest(state.unit as UnitName, container.id)
-    const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
-    const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
+  #containerChanged(state: UnitStateRecord, container: ContainerFacts): void {
+    const unit = state.unit as UnitName
+    if (container.state === 'running') this.#unlistedContainers.setLatest(unit, container.id)
+    const spec = this.#placedUnits.specOf(unit, state.hash)
     // The engine has just created any volumes and host paths that were missing.
     if ((container.volumes ?? spec?.needs.volumes) !== undefined) this.#volumeGuard.check()
-    if (spec?.job !== undefined || spec?.waitsForAttach === true) return
-    const keepsVolumes = spec?.keepsAnonymousVolumes === true
-    for (const event of this.#unitEvents.anonymousVolumeEvents(
-      state,
-      container,
-      now,
-      keepsVolumes,
-    )) {
-      void this.#writeEvent(event)
-    }
-  }
-
-  /**
-   * Handles the engine's out-of-memory event. If the container's main process survives, this event is the only sign
-   * that a process was killed.
-   */
-  #containerOutOfMemory(container: ContainerFacts): void {
-    const { machineId: machine, clusterId, clock, metrics } = this.#options
-    const owner = ownerOf(container)
-    if (owner?.clusterId !== clusterId) return
-    metrics.count('jangada_unit_out_of_memory_total')
-    if (jobOf(container) !== undefined) return
-    const { id, memoryLimitBytes } = container
-    const subject = { unit: owner.unit, machine }
-    const nowMs = clock.monotonicMs()
-    const events = this.#unitEvents.outOfMemory(subject, id, memoryLimitBytes, nowMs)
-    for (const event of events) void this.#writeEvent(event)
   }
 
   #recordStart(action: StartAction, outcome: StartOutcome): void {
@@ -990,25 +877,5 @@ export class Agent {
 
   #writeEvent(event: NewEvent): Promise<void> {
     return writeEvent(this.#options, event)
-  }
-
-  /**
-   * Finds this machine's stale unit states in the store, and reports those units as removed. A state is stale if the
-   * unit's placement was deleted unnoticed: while no agent ran, or between two listings of the placements.
-   */
-  #reportGoneUnits(): Promise<void> {
-    const { store, machineId, clock } = this.#options
-    return retryUntilDone(this.#options, 'cannot read earlier unit states', async () => {
-      if (this.#engineWatch.containers === undefined) return false
-      const storedUnits = await readStoredUnitNames(store, machineId)
-      const placed = this.#placedUnits.desired
-      if (placed === undefined || this.#engineWatch.containers === undefined) return false
-      const known = new Set(this.#reports.states.map(({ unit }) => unit))
-      for (const { name } of placed) known.add(name)
-      for (const unit of storedUnits) {
-        if (!known.has(unit)) this.#reports.setGone(unit, clock.monotonicMs())
-      }
-      return true
-    })
   }
 }
