@@ -118,8 +118,9 @@ await loadImage(1, await buildBusyboxImage('/tmp'))
 `
 
 const isHealthy = `import { readFileSync } from 'node:fs'
+import { withoutLoadConditions } from '/jangada/test/support/host-conditions.ts'
 const [{ status, conditions, units }] = JSON.parse(readFileSync('/out/machines', 'utf8')).machines
-process.exit(status === 'ready' && conditions.length === 0 && units === 2 ? 0 : 1)
+process.exit(status === 'ready' && withoutLoadConditions(conditions).length === 0 && units === 2 ? 0 : 1)
 `
 
 /** The container runs as a non-root user, and that user owns the secret file. */

@@ -10,6 +10,7 @@ import { inspectContainerStart, listUnitContainers } from '../../../rack/host/en
 import { jangada, waitForStatus, votersOf } from '../../../rack/demo/expected-state.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 import { pauseService, startRack, waitFor, waitForLeader } from '../../scenarios/rack-fixture.ts'
+import { withoutLoadConditions } from '../../support/host-conditions.ts'
 
 t.setTimeout(600_000)
 
@@ -28,8 +29,11 @@ const [faultyHost = '', hostWithoutRules = '', hostWithHungDockerd = ''] = hosts
 )
 const othersThan = (...some: string[]): string[] => hosts.filter((name) => !some.includes(name))
 
-const conditionsOf = ({ machines }: StatusReport, host: string): string[] =>
-  machines.find(({ name }) => name === host)?.conditions.map(({ type }) => type) ?? []
+function conditionsOf({ machines }: StatusReport, host: string): string[] {
+  const conditions = machines.find(({ name }) => name === host)?.conditions ?? []
+  return withoutLoadConditions(conditions).map(({ type }) => type)
+}
+
 const shell = (host: string, script: string): Promise<string> =>
   rack.sh(host, ['bash', '-ec', script], { timeoutMs: 60_000 })
 

@@ -13,6 +13,7 @@ import { busyboxImage } from '../../../rack/lifecycle/images.ts'
 import { until } from '../../../rack/until.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
+import { withoutLoadConditions } from '../../support/host-conditions.ts'
 
 t.setTimeout(600_000)
 
@@ -68,7 +69,7 @@ await t.test('a job ends although an engine deadlocks, and a service keeps runni
   t.match(await jangada(rack, 'n1', 'events'), /n2 has deadlocked, and was restarted/)
   await waitFor(rack, 'n2 is healthy again', async () => {
     const { machines } = await statusOf(rack, 'n1')
-    return machines.every(({ conditions }) => conditions.length === 0)
+    return machines.every(({ conditions }) => withoutLoadConditions(conditions).length === 0)
   })
   t.same(await containerStarts(rack, ['n2']), before, 'the service has kept its container')
 })

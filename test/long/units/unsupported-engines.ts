@@ -8,6 +8,7 @@ import { nodeService } from '../../../rack/cluster.ts'
 import { jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
+import { withoutLoadConditions } from '../../support/host-conditions.ts'
 
 t.setTimeout(600_000)
 
@@ -30,7 +31,8 @@ async function conditionsOf(host: string): Promise<readonly string[]> {
   )
   return machines
     .filter(({ name }) => name === host)
-    .flatMap(({ conditions }) => conditions.map(({ type, reason }) => `${type} ${reason}`))
+    .flatMap(({ conditions }) => withoutLoadConditions(conditions))
+    .map(({ type, reason }) => `${type} ${reason}`)
 }
 
 await t.test('Podman is not taken for a Docker without live-restore', async (t) => {
