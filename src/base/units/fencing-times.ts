@@ -31,14 +31,11 @@ type FailoverPolicy = Required<Pick<VolumePolicy, 'intervalMs' | 'failover'>>
  * How long a unit whose volumes fail over may write after its last heartbeat: just until the failover may begin. These
  * writes are lost, so a small allowed loss shortens the time.
  */
-export const writingMsMax = ({
-  intervalMs,
-  failover: { afterMs, maxLossMs },
-}: FailoverPolicy): number =>
-  Math.max(
-    fencingTimeoutMsMin,
-    Math.min(afterMs, (maxLossMs - intervalMs) * lossShare) / driftFactor,
-  )
+export function writingMsMax({ intervalMs, failover }: FailoverPolicy): number {
+  const allowedLossMs = (failover.maxLossMs - intervalMs) * lossShare
+  const limitMs = Math.min(failover.afterMs, allowedLossMs)
+  return Math.max(fencingTimeoutMsMin, limitMs / driftFactor)
+}
 
 /** Divides `writingMsMax` into the timeout and the grace period. */
 export function timesForFailover(

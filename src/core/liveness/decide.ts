@@ -102,13 +102,28 @@ export function silenceStartMs(
  * limit. Without the longer limit, reconnections and moved units would slow the machine down even more, and it would be
  * lost again and again. While `areManyLate` holds, and for `hungMs` afterwards, all such machines get the longest limit.
  * While a site starts, that limit counts from the last arrival.
- *
+ */
+function lostAtMsOf(machine: MachineLiveness, view: LivenessView): number {
+  const { nowMs, electedMs, manyLateAtMs = -Infinity, lastArrivalMs = -Infinity } = view
+  const { lostMs, hungMs } = view.deadlines
+  const silentSinceMs = silenceStartMs(machine, electedMs, lostMs)
+  if (machine.isProbeUnanswered) {
+    const limitMs = Math.max(lostMs, silenceFactor * machine.pauseMs)
+    return silentSinceMs + Math.min(limitMs, hungMs)
+  }
+  const longestMs = hungLimitFactorMax * hungMs
+  const ownLimitMs = Math.max(hungMs, silenceFactor * machine.agentSilenceMs)
+  const wereManyLate = nowMs < manyLateAtMs + hungMs
+  const limitMs = wereManyLate ? longestMs : Math.min(ownLimitMs, longestMs)
+  return Math.max(silentSinceMs + limitMs, lastArrivalMs + longestMs)
+}
+
+/**
  * If more than `massLossThreshold` machines exceed their limit within `lostMs` of the election, the decision on all of
  * them is postponed until that time has passed.
  */
 export function decideLost(view: LivenessView): LivenessDecision {
-  const { nowMs, electedMs, manyLateAtMs = -Infinity, lastArrivalMs = -Infinity } = view
-  const { lostMs, hungMs } = view.deadlines
+  const { nowMs, electedMs } = view
   assert(nowMs >= electedMs, 'the time is not before the election')
   const due: MachineId[] = []
   let nextCheckMs: number | undefined
@@ -116,26 +131,11 @@ export function decideLost(view: LivenessView): LivenessDecision {
     if (nextCheckMs === undefined || atMs < nextCheckMs) nextCheckMs = atMs
   }
   for (const machine of view.machines) {
-    const silentSinceMs = silenceStartMs(machine, electedMs, lostMs)
-    const limitWithoutResponseMs = Math.min(
-      Math.max(lostMs, silenceFactor * machine.pauseMs),
-      hungMs,
-    )
-    const limitWithResponseMs = Math.min(
-      nowMs < manyLateAtMs + hungMs
-        ? Infinity
-        : Math.max(hungMs, silenceFactor * machine.agentSilenceMs),
-      hungLimitFactorMax * hungMs,
-    )
-    const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutResponseMs : limitWithResponseMs
-    const siteStartedMs = machine.isProbeUnanswered
-      ? 0
-      : lastArrivalMs + hungLimitFactorMax * hungMs
-    const lostAtMs = Math.max(silentSinceMs + silenceLimitMs, machine.silentUntilMs, siteStartedMs)
+    const lostAtMs = Math.max(lostAtMsOf(machine, view), machine.silentUntilMs)
     if (lostAtMs <= nowMs) due.push(machine.id)
     else checkAt(lostAtMs)
   }
-  const settledMs = electedMs + lostMs
+  const settledMs = electedMs + view.deadlines.lostMs
   if (nowMs < settledMs && due.length > massLossThreshold(view.readyCount)) {
     checkAt(settledMs)
     return { lost: [], postponed: due, nextCheckMs }

@@ -12,7 +12,7 @@ interface Decoded {
   readonly text: string
   readonly value: unknown
   /** The schema's guard that has accepted `value`. */
-  readonly isValid: (value: unknown) => boolean
+  readonly acceptedBy: (value: unknown) => boolean
 }
 
 /** The keys and values of one generation: the records of about a thousand units, in about 3 MB of memory. */
@@ -30,12 +30,14 @@ export function decodeValue<T>(
 ): T | undefined {
   const text = fromUtf8(bytes)
   const known = recent.get(key) ?? older.get(key)
-  if (known !== undefined && known.modRevision === modRevision && known.text === text)
-    return known.isValid === isValid || isValid(known.value) ? (known.value as T) : undefined
+  if (known !== undefined && known.modRevision === modRevision && known.text === text) {
+    const isAccepted = known.acceptedBy === isValid || isValid(known.value)
+    return isAccepted ? (known.value as T) : undefined
+  }
   const value = parseJson(text)
   if (!isValid(value)) return undefined
   freeze(value)
-  remember(key, { modRevision, text, value, isValid })
+  remember(key, { modRevision, text, value, acceptedBy: isValid })
   return value
 }
 

@@ -38,7 +38,7 @@ export class RolloutMemory {
   /** What the visited replicas have asked about their dependencies. */
   readonly #answers = new Map<string, { readonly question: Question; readonly answer: unknown }>()
   /** The unit of the `reportedProblem` at the last step. */
-  #reported: string | undefined
+  #problemUnit: string | undefined
 
   get replicas(): Rows<JudgedReplica> {
     return this.#replicas
@@ -62,9 +62,9 @@ export class RolloutMemory {
     for (const [atMs, due] of this.#times.groupedBy(wakeTimeOf))
       if (atMs <= nowMs) yield* due.map(({ unit }) => unit)
 
-    if (this.#reported !== undefined) yield this.#reported
-    this.#reported = reportedProblem(service)?.unit
-    if (this.#reported !== undefined) yield this.#reported
+    if (this.#problemUnit !== undefined) yield this.#problemUnit
+    this.#problemUnit = reportedProblem(service)?.unit
+    if (this.#problemUnit !== undefined) yield this.#problemUnit
     if (wasReady(service)) yield* this.#replicas.where(isUnsettled).map(unitNameOf)
 
     const asking = this.set.replicas.where(asksDependencies)

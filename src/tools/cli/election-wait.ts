@@ -25,8 +25,8 @@ export interface ElectionWait {
   readonly timeoutMs: number
   /** A program parses standard error. */
   readonly isQuiet: boolean
-  /** Belongs to the whole command. After one wait in vain, its other requests do not wait. */
-  readonly shared: { hasWaitedInVain?: true }
+  /** Belongs to the whole command. After one wait has timed out, its other requests do not wait. */
+  readonly shared: { hasElectionWaitExpired?: true }
 }
 
 export async function despiteElection<T>(
@@ -43,8 +43,8 @@ export async function despiteElection<T>(
       if (!mayRepeat(request, error) || signal.aborted) throw error
       failedMs ??= monotonicMs()
       const waitedMs = Math.max(pauses * pauseMs, monotonicMs() - failedMs)
-      if (timeoutMs > 0 && waitedMs >= timeoutMs) shared.hasWaitedInVain = true
-      if (shared.hasWaitedInVain) throw error
+      if (timeoutMs > 0 && waitedMs >= timeoutMs) shared.hasElectionWaitExpired = true
+      if (shared.hasElectionWaitExpired) throw error
       if (pauses === 0 && !isQuiet) stderr(`warning: ${describeError(error)}. Still waiting\n`)
     }
     await sleep(pauseMs)

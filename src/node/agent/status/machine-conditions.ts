@@ -337,8 +337,9 @@ export class MachineConditions {
       name,
     )
     const { isHigh, changingSinceMs } = this.#overload.level
+    const isAboutToBegin = !isHigh && changingSinceMs !== undefined
     // An overloaded engine often fails to answer, so a single attempt at the end would often name no unit.
-    this.#unitLoads = isHigh || changingSinceMs === undefined ? [] : await unitLoads()
+    this.#unitLoads = isAboutToBegin ? await unitLoads() : []
   }
 
   #electionsCondition(): ActiveCondition | undefined {

@@ -116,7 +116,8 @@ export class LivenessController {
   readonly #silentAgentRecorder: SilentAgentRecorder
   readonly #probes: KernelProbes
   readonly #siteStart = new SiteStart()
-  #hasTables = false
+  /** The revision of `#machines` at its last change. */
+  #knownRevision: number | undefined
   #manyLateAtMs = -Infinity
   /**
    * No machine is declared lost before this time, because the leader had lost its quorum and has just
@@ -279,7 +280,6 @@ export class LivenessController {
     }
     this.#knownRevision = this.#machines.revision
   }
-  #knownRevision: number | undefined
 
   async #run(): Promise<void> {
     const { context, leaderTerm } = this.#options
@@ -318,13 +318,12 @@ export class LivenessController {
       Promise.all(requests),
       sleep(context.clock, tablesWaitMs, leaderTerm.signal),
     ])
-    this.#hasTables = true
   }
 
   /** Looks for lost machines. Returns the time until the next check, in milliseconds. */
   async #check(): Promise<number> {
     const { context, leaderTerm, table } = this.#options
-    if (!this.#hasTables || this.#machines.revision === undefined) return 10
+    if (this.#machines.revision === undefined) return 10
     const ready = readyIdsOf(this.#machines.values)
     const limits = deadlines(ready.length)
     const { probeMs, lostMs } = limits

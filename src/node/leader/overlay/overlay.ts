@@ -36,7 +36,8 @@ export class OverlayController {
 
   start(): void {
     this.#model.onChange((...change) => {
-      if (this.#planner?.noteChange(...change) ?? true) this.#runner.wake()
+      const needsPass = this.#planner === undefined || this.#planner.noteChange(...change)
+      if (needsPass) this.#runner.wake()
     })
   }
 
