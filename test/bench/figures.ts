@@ -3,7 +3,7 @@
 export interface Figure {
   readonly name: string
   /** Empty for a count. `%` is percent of one processor, unless the name says otherwise. `x` is a ratio. */
-  readonly unit: 's' | 'ms' | 'MB' | '%' | 'KB/s' | 'x' | ''
+  readonly unit: 's' | 'ms' | 'µs' | 'MB' | '%' | 'KB/s' | 'x' | ''
   readonly value: number
   /** The largest value that meets the goal; `Infinity` without a goal. */
   readonly goal: number
@@ -14,6 +14,7 @@ export interface Figure {
 const digits: Readonly<Record<Figure['unit'], number>> = {
   s: 2,
   ms: 0,
+  µs: 0,
   MB: 1,
   '%': 2,
   'KB/s': 1,

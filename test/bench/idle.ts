@@ -1,5 +1,4 @@
 /** What a cluster without containers costs, beside Nomad on the same hosts and at the same time. */
-import { readFile } from 'node:fs/promises'
 import { sleep } from '../../src/ports/clock.ts'
 import { nodeService } from '../../rack/cluster.ts'
 import { hostNames, leaderOf, votersOf, waitForStatus } from '../../rack/demo/expected-state.ts'
@@ -8,6 +7,7 @@ import type { Progress } from './benchmark.ts'
 import { type Figure, median, singleFigure } from './figures.ts'
 import { nomadLeader, startNomad } from './nomad.ts'
 import { withRack } from './rack.ts'
+import { usageOfService } from './scale/usage.ts'
 
 export interface IdleOptions {
   /** Three are voters, and at least one is a worker. */
@@ -28,8 +28,6 @@ interface System {
 const voterCount = 3
 const ports = { [nodeService]: '7380-7382', nomad: '4646-4648' }
 const ethernetHeaderBytes = 14
-/** The unit of the times in /proc/PID/stat. */
-const tickMs = 10
 
 const measures = {
   worker: { name: 'processor time of a worker', unit: '%' },
@@ -41,10 +39,10 @@ const measures = {
 } as const
 type Cost = Record<keyof typeof measures, number>
 
-/** The goals for the baseline hold beside 5597a1c23. */
+/** The goal for the baseline holds beside ca6a41aab. */
 const ratioGoals: Readonly<Record<string, Partial<Cost>>> = {
   Nomad: { worker: Infinity, cluster: Infinity },
-  baseline: { worker: Infinity, cluster: Infinity, memory: 0.75, sent: 0.3 },
+  baseline: { worker: Infinity, cluster: 0.75, memory: Infinity, sent: Infinity },
 }
 
 export function benchIdle(options: IdleOptions, progress: Progress): Promise<Figure[]> {
@@ -112,7 +110,6 @@ async function costOf(system: System, seconds: number): Promise<Cost> {
 
 /** The processor time includes that of the programs that the service starts, but not that of the engine. */
 async function measureHost({ rack, service }: System, host: string, seconds: number) {
-  const directory = `/proc/${await rack.initPid(host)}/root/proc/${await rack.servicePid(host, service)}`
   const rules = ['sport', 'dport'].map(
     (end) => `oifname eth0 th ${end} ${ports[service]} counter name sent accept;`,
   )
@@ -122,22 +119,19 @@ async function measureHost({ rack, service }: System, host: string, seconds: num
   const read = async () => {
     const counter = await rack.sh(host, ['nft', `list counter ip ${table} sent`])
     const [, packets, bytes] = /packets (\d+) bytes (\d+)/.exec(counter) ?? []
-    const times = (await readFile(`${directory}/stat`, 'utf8')).split(' ').slice(13, 17)
     return {
       atMs: rack.clock.monotonicMs(),
-      cpuMs: times.reduce((total, ticks) => total + Number(ticks) * tickMs, 0),
+      ...(await usageOfService(rack, host, service)),
       bytes: Number(bytes) + Number(packets) * ethernetHeaderBytes,
     }
   }
   const before = await read()
   await sleep(rack.clock, seconds * 1000)
   const after = await read()
-  const [, kibibytes] =
-    /^RssAnon:\s+(\d+)/m.exec(await readFile(`${directory}/status`, 'utf8')) ?? []
   return {
     host,
     percent: (100 * (after.cpuMs - before.cpuMs)) / (after.atMs - before.atMs),
     kilobytesPerSecond: (after.bytes - before.bytes) / (after.atMs - before.atMs),
-    megabytes: (Number(kibibytes) * 1024) / 1e6,
+    megabytes: after.megabytes,
   }
 }

@@ -321,10 +321,24 @@ const scale = defineBenchmark({
     idleSeconds: { full: 600, smoke: 2 },
   },
   choices: { only: ['idle', 'commands', 'update', 'leader', 'rack', 'site'] },
-  paths: { binary: 'BINARY' },
+  paths: { clone: 'CLONE' },
   async run(options, progress) {
     const { benchScale } = await import('./scale/scale.ts')
     return resultFromFigures(await benchScale(options, progress))
+  },
+})
+
+const leaderCost = defineBenchmark({
+  sizes: {
+    machines: { full: 20, smoke: 2 },
+    units: { full: 1200, smoke: 24 },
+    idleSeconds: { full: 10, smoke: 1 },
+  },
+  choices: { only: ['step', 'jangada', 'nomad'] },
+  paths: { baseline: 'CLONE' },
+  async run(options, progress) {
+    const { benchLeaderCost } = await import('./leader-cost/leader-cost.ts')
+    return resultFromFigures(await benchLeaderCost(options, progress))
   },
 })
 
@@ -343,6 +357,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     footprint,
     settled,
     scale,
+    'leader-cost': leaderCost,
     compose,
     'compose-config': composeConfig,
     rollout,

@@ -14,7 +14,7 @@ const containerCount = 6
 /** A new leader gives each client five minutes for its first heartbeat (`failover_heartbeat_ttl`). */
 const timeoutMs = 420_000
 
-const program = async (): Promise<string> =>
+export const nomadProgram = async (): Promise<string> =>
   `${await condaPrefix('nomad', 'nomad=1.11.3')}/bin/nomad`
 
 /** Every host is a client, and the first three are servers too. Resolves when all clients are ready. */
@@ -42,13 +42,13 @@ export async function startNomad(rack: Rack): Promise<void> {
     }
     const file = '/var/lib/nomad.json'
     await rack.sh(name, ['tee', file], { input: JSON.stringify(config) })
-    await rack.startService(name, 'nomad', [await program(), 'agent', '-config', file])
+    await rack.startService(name, 'nomad', [await nomadProgram(), 'agent', '-config', file])
   }
   await untilReady(rack)
 }
 
 async function untilOutput<T>(rack: Rack, words: string, read: (text: string) => T | undefined) {
-  const argv = [await program(), ...words.split(' ')]
+  const argv = [await nomadProgram(), ...words.split(' ')]
   const errorDetails = () => rack.logs('n1', 'nomad', 20)
   const wait = { what: `nomad ${words}`, timeoutMs: 120_000, pollMs: 1000, errorDetails }
   return until(rack.clock, wait, async () => read((await rack.exec('n1', argv)).stdout))
@@ -88,7 +88,7 @@ const jobFile = `job "bench" {
 export async function nomadCuts(rack: Rack, cuts: number, progress: Progress): Promise<PeerCut[]> {
   await startNomad(rack)
   const hosts = hostNames(rack)
-  const nomad = await program()
+  const nomad = await nomadProgram()
   const untilRunning = (on: readonly string[], count: number) =>
     until(rack.clock, { what: `${count} containers run`, timeoutMs, pollMs: 500 }, async () => {
       const running = (await containersOn(rack, on)).filter(isRunning)

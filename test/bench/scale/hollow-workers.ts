@@ -33,10 +33,10 @@ export class HollowWorkers {
   }
 
   /** Resolves when the processes have loaded their code. */
-  async open(): Promise<void> {
+  async open(clone = path.join(import.meta.dirname, '../../..')): Promise<void> {
     await this.#rack.sh(this.#host, ['ip', 'route', 'add', 'local', hollowSubnet, 'dev', 'lo'])
     const [program = '', ...inside] = inNetwork(await this.#rack.initPid(this.#host))
-    const script = path.join(import.meta.dirname, 'hollow-process.ts')
+    const script = path.resolve(clone, 'test/bench/scale/hollow-process.ts')
     while (this.#processes.length < Math.max(2, this.size / workersPerProcess)) {
       const argv = [...inside, process.execPath, ...nodeFlags, script]
       const child = spawn(program, argv, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })

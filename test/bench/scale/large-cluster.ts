@@ -1,12 +1,15 @@
 /** A cluster of three real voters, one real worker and many hollow workers, and the meters on it. */
-import { readFile } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { nodeService, nodeSocket } from '../../../rack/cluster.ts'
+import { votersOf, waitForStatus } from '../../../rack/demo/expected-state.ts'
 import { requestSocket } from '../../../rack/host/socket.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import type { Progress } from '../benchmark.ts'
+import { withRack } from '../rack.ts'
 import { HollowWorkers } from './hollow-workers.ts'
 import type { Counts } from './messages.ts'
+import { type Usage, usageOf, usageOfService } from './usage.ts'
 
 export const voters = ['n1', 'n2', 'n3']
 export const realWorker = 'n4'
@@ -15,15 +18,6 @@ export const nodes = [...voters, realWorker]
 const waitMsMax = 600_000
 const pollMs = 250
 const reportEveryMs = 10_000
-/** The unit of the times in /proc/PID/stat. */
-const tickMs = 10
-
-export interface Usage {
-  /** Includes the programs that the process has run. */
-  readonly cpuMs: number
-  /** Private memory. */
-  readonly megabytes: number
-}
 
 export class LargeCluster {
   readonly rack: Rack
@@ -73,10 +67,8 @@ export class LargeCluster {
     return history
   }
 
-  async usageOfNode(host: string): Promise<Usage> {
-    const init = await this.rack.initPid(host)
-    const pid = await this.rack.servicePid(host, nodeService)
-    return usageOf([`/proc/${init}/root/proc/${pid}`])
+  usageOfNode(host: string): Promise<Usage> {
+    return usageOfService(this.rack, host, nodeService)
   }
 
   usageOfHollowWorkers(): Promise<Usage> {
@@ -84,14 +76,34 @@ export class LargeCluster {
   }
 }
 
-async function usageOf(directories: readonly string[]): Promise<Usage> {
-  const usage = { cpuMs: 0, megabytes: 0 }
-  for (const directory of directories) {
-    for (const ticks of (await readFile(`${directory}/stat`, 'utf8')).split(' ').slice(13, 17))
-      usage.cpuMs += Number(ticks) * tickMs
-    const [, kibibytes] =
-      /^RssAnon:\s+(\d+)/m.exec(await readFile(`${directory}/status`, 'utf8')) ?? []
-    usage.megabytes += (Number(kibibytes) * 1024) / 1e6
+export interface LargeClusterOptions {
+  readonly machines: number
+  readonly units: number
+  /** Another clone of the repository, in which `npm run build` has run. The binary and the hollow workers come from it. */
+  readonly clone?: string | undefined
+}
+
+/** When `work` begins, the real machines have joined, and the hollow workers have not. */
+export function withLargeCluster<T>(
+  options: LargeClusterOptions,
+  progress: Progress,
+  work: (cluster: LargeCluster) => Promise<T>,
+): Promise<T> {
+  const rackOptions = {
+    hosts: 5,
+    clusterHosts: nodes,
+    workers: [realWorker],
+    ...(options.clone && { binary: resolve(options.clone, 'dist/jangada') }),
   }
-  return usage
+  return withRack(rackOptions, async (rack) => {
+    const cluster = new LargeCluster(rack, options.machines, options.units, progress)
+    try {
+      await cluster.workers.open(options.clone)
+      for (const host of nodes) await cluster.workers.routeFrom(host)
+      await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
+      return await work(cluster)
+    } finally {
+      cluster.workers.close()
+    }
+  })
 }

@@ -8,8 +8,7 @@ import { votersOf, waitForStatus } from '../../../rack/demo/expected-state.ts'
 import { deadlines } from '../../../src/core/liveness/deadlines.ts'
 import type { Progress } from '../benchmark.ts'
 import { type Figure, figureLines, singleFigure } from '../figures.ts'
-import { withRack } from '../rack.ts'
-import { LargeCluster, nodes, realWorker, voters } from './large-cluster.ts'
+import { type LargeCluster, nodes, realWorker, voters, withLargeCluster } from './large-cluster.ts'
 import { allServices, submit, updatedService } from './workload.ts'
 
 export interface ScaleOptions {
@@ -17,7 +16,7 @@ export interface ScaleOptions {
   readonly units: number
   readonly idleSeconds: number
   readonly only: readonly string[]
-  readonly binary: string | undefined
+  readonly clone: string | undefined
 }
 
 /** `expected` has the disturbances that the scenario causes on purpose. */
@@ -31,34 +30,20 @@ const unitsPerMachine = 20
 const machinesPerRack = 40
 
 export async function benchScale(options: ScaleOptions, progress: Progress): Promise<Figure[]> {
-  const { binary, only } = options
+  const { clone, only } = options
   const chosen = Object.entries(scenarios).filter(([name]) =>
     ['join', 'start', ...only].includes(name),
   )
-  const rackOptions = {
-    hosts: 5,
-    clusterHosts: nodes,
-    workers: [realWorker],
-    ...(binary && { binary }),
-  }
   const all: Figure[] = []
   for (const machines of options.machines) {
-    await withRack(rackOptions, async (rack) => {
-      const units = options.units || machines * unitsPerMachine
-      const cluster = new LargeCluster(rack, machines, units, progress)
-      try {
-        await cluster.workers.open()
-        for (const host of nodes) await cluster.workers.routeFrom(host)
-        await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
-        for (const [name, scenario] of chosen) {
-          const title = `${machines} machines, ${name}`
-          progress(title)
-          const figures = await measure(scenario, cluster, options)
-          for (const line of figureLines(figures)) progress(`  ${line}`)
-          all.push(...figures.map((each) => ({ ...each, name: `${title}: ${each.name}` })))
-        }
-      } finally {
-        cluster.workers.close()
+    const units = options.units || machines * unitsPerMachine
+    await withLargeCluster({ machines, units, clone }, progress, async (cluster) => {
+      for (const [name, scenario] of chosen) {
+        const title = `${machines} machines, ${name}`
+        progress(title)
+        const figures = await measure(scenario, cluster, options)
+        for (const line of figureLines(figures)) progress(`  ${line}`)
+        all.push(...figures.map((each) => ({ ...each, name: `${title}: ${each.name}` })))
       }
     })
   }

@@ -52,7 +52,11 @@ ${rules}
 `
 
 /** Sends the requests of `jangada start --replace --no-block`. Rejects if the node refuses a unit. */
-export async function submit(cluster: LargeCluster, services: readonly Service[]): Promise<void> {
+export async function submit(
+  cluster: LargeCluster,
+  services: readonly Service[],
+  host = 'n1',
+): Promise<void> {
   const changes = services.flatMap((service) => [
     { name: `${service.name}@.service`, file: fileOf(service), replace: true },
     ...Array.from({ length: service.replicas }, (_, at) => ({
@@ -63,7 +67,7 @@ export async function submit(cluster: LargeCluster, services: readonly Service[]
   ])
   while (changes.length > 0) {
     const units = changes.splice(0, unitsPerRequest)
-    const response = await cluster.request('n1', '/v1/unit-changes?action=submit', { units })
+    const response = await cluster.request(host, '/v1/unit-changes?action=submit', { units })
     const [failure] = (JSON.parse(response) as { failed: unknown[] }).failed
     if (failure !== undefined) throw new Error(`a unit was refused: ${JSON.stringify(failure)}`)
   }

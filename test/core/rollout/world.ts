@@ -86,6 +86,8 @@ export class World {
   readonly steps: Step[] = []
   /** Each step reads and judges all units, as if all had changed. */
   visitsAll = false
+  /** A benchmark puts its clock around this. */
+  takeStep = runWithoutYielding<Step>
   readonly #files = new Map<string, RolloutRules>()
   readonly #services = new Map<string, { record: CountedService; observed: number }>()
   readonly #statuses = new Map<string, ServiceStatus>()
@@ -288,7 +290,7 @@ export class World {
           record.desired !== 'launched' &&
           this.#unitsOf(record.name).some((unit) => this.#unitSituation(unit).copies.some(mayRun)),
       }))
-    const step = runWithoutYielding(
+    const step = this.takeStep(
       nextStep({
         service: this.#situation(name),
         memory: this.memoryOf(name),

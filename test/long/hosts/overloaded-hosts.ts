@@ -14,7 +14,9 @@ const loadMs = Number(process.argv[2] ?? 10) * 60_000
 const hosts = ['n1', 'n2', 'n3']
 const timeoutMs = 900_000
 
-t.setTimeout(loadMs + 3 * timeoutMs)
+const timeout = loadMs + 3 * timeoutMs
+
+t.setTimeout(timeout)
 const rack = await startShopRack(t)
 const inShop = (script: string) =>
   rack.sh('n1', ['sh', '-ec', `cd /run/shop; ${script}`], { timeoutMs })
@@ -23,38 +25,40 @@ const databases = () =>
     hosts.map((host) => rack.sh(host, ['docker', 'ps', '-q', '--filter', 'ancestor=postgres:17'])),
   )
 
-await jangada(rack, 'n1', 'address', 'add', '10.77.0.50')
-await rack.sh('n1', ['cp', '-r', `${examplesDirectory}/shop`, '/run/shop'])
-await inShop(`openssl rand -hex 16 >db-password.txt
+await t.test('overload kills no database, and status names it', { timeout }, async (t) => {
+  await jangada(rack, 'n1', 'address', 'add', '10.77.0.50')
+  await rack.sh('n1', ['cp', '-r', `${examplesDirectory}/shop`, '/run/shop'])
+  await inShop(`openssl rand -hex 16 >db-password.txt
   echo 'volumes: { db: { x-failover: true } }' >compose.override.yaml
   jangada compose up`)
-const before = await databases()
-t.equal(before.filter((ids) => ids.trim() !== '').length, 1)
-t.match(await jangada(rack, 'n1', 'cat', 'shop-db@1.service'), 'VolumeFailoverAfter=')
+  const before = await databases()
+  t.equal(before.filter((ids) => ids.trim() !== '').length, 1)
+  t.match(await jangada(rack, 'n1', 'cat', 'shop-db@1.service'), 'VolumeFailoverAfter=')
 
-const workers = String(Math.ceil((25 * availableParallelism()) / hosts.length))
-const limit = `${(loadMs + timeoutMs) / 1000}s`
-for (const host of hosts)
-  await rack.sh(host, [
-    'systemd-run',
-    '--unit=load',
-    'stress-ng',
-    '--cpu',
-    workers,
-    '--timeout',
-    limit,
+  const workers = String(Math.ceil((25 * availableParallelism()) / hosts.length))
+  const limit = `${(loadMs + timeoutMs) / 1000}s`
+  for (const host of hosts)
+    await rack.sh(host, [
+      'systemd-run',
+      '--unit=load',
+      'stress-ng',
+      '--cpu',
+      workers,
+      '--timeout',
+      limit,
+    ])
+  await sleep(rack.clock, loadMs / 2)
+  await Promise.all([
+    inShop('patch -p1 <version-2.patch; jangada compose up'),
+    sleep(rack.clock, loadMs / 2),
   ])
-await sleep(rack.clock, loadMs / 2)
-await Promise.all([
-  inShop('patch -p1 <version-2.patch; jangada compose up'),
-  sleep(rack.clock, loadMs / 2),
-])
 
-const status = await rack.exec('n1', ['jangada', 'status'])
-t.comment(`the load is ${loadavg()[0]?.toFixed(0)}\n${status.stdout}`)
-t.match(status.stdout, /overloaded/i)
-for (const host of hosts) await rack.sh(host, ['systemctl', 'stop', 'load'])
-t.same(await databases(), before, 'the database has kept its container')
-const events = await jangada(rack, 'n1', 'events', '--json', '--since', '1d')
-t.match(events, 'machine.ready', 'the events reach back to the start')
-t.notMatch(events, /machine\.lost|unit\.fenced/)
+  const status = await rack.exec('n1', ['jangada', 'status'])
+  t.comment(`the load is ${loadavg()[0]?.toFixed(0)}\n${status.stdout}`)
+  t.match(status.stdout, /overloaded/i)
+  for (const host of hosts) await rack.sh(host, ['systemctl', 'stop', 'load'])
+  t.same(await databases(), before, 'the database has kept its container')
+  const events = await jangada(rack, 'n1', 'events', '--json', '--since', '1d')
+  t.match(events, 'machine.ready', 'the events reach back to the start')
+  t.notMatch(events, /machine\.lost|unit\.fenced/)
+})
