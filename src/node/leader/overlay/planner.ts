@@ -46,7 +46,7 @@ class Changes {
   /** The machines that may have lost an endpoint. Without any, they may have to give up their subnets. */
   readonly vacated = new Set<string>()
   /** Whether step 2 is needed. */
-  affectsShared = false
+  isShared = false
 
   addMember(member: NetworkMember): void {
     if (member.kind === 'service') this.services.add(member.service)
@@ -96,7 +96,7 @@ export class OverlayPlanner {
     if (view === placements || view === states) this.#pending.placements.add(name)
     else if (view === units) this.#pending.units.add(name)
     else if (view === services) this.#pending.services.add(name)
-    else if (view === machines || view === settings) this.#pending.affectsShared = true
+    else if (view === machines || view === settings) this.#pending.isShared = true
     else return false
     if (view !== machines) return true
     const earlier = livenessOf(before as MachineRecord | undefined)
@@ -120,7 +120,7 @@ export class OverlayPlanner {
     if (this.#isFirstPlan) yield* this.#markAll(changes)
     this.#isFirstPlan = false
     yield* this.#updateClaims(changes)
-    if (changes.affectsShared || changes.vacated.values().some((id) => !this.#hasEndpoints(id))) {
+    if (changes.isShared || changes.vacated.values().some((id) => !this.#hasEndpoints(id))) {
       this.#planAddresses(changes, writes)
       yield* this.#updatePortOwners(changes)
       this.#updateSocketNetworks(changes)
@@ -145,7 +145,7 @@ export class OverlayPlanner {
   *#markAll(changes: Changes): Generator<undefined> {
     const { subnets, members, backends } = this.#records
     const addresses = new Map<string, string>()
-    changes.affectsShared = true
+    changes.isShared = true
     for (const { name } of this.#model.units.values) changes.units.add(name)
     for (const backend of backends.values) changes.placements.add(placementOf(backend))
     for (const member of members.values) {
@@ -166,7 +166,7 @@ export class OverlayPlanner {
   *#updateClaims(changes: Changes): Generator<undefined> {
     const claims = this.#claims
     for (const unit of changes.units) {
-      if (claims.update(unit)) changes.affectsShared = true
+      if (claims.update(unit)) changes.isShared = true
       changes.services.add(serviceOf(unit))
       for (const machine of this.#model.machinesOf(unit))
         changes.placements.add(placementOf({ machine, unit }))
@@ -175,7 +175,7 @@ export class OverlayPlanner {
     for (const placement of changes.placements) {
       const [, name = ''] = placement.split('/')
       const unit = claims.units.get(name)
-      if (claims.socketUnits.has(name)) changes.affectsShared = true
+      if (claims.socketUnits.has(name)) changes.isShared = true
       // The description of a global service counts its machines.
       if (unit !== undefined && unitFileOf(unit).isGlobal) changes.services.add(serviceOf(name))
       yield undefined
@@ -219,7 +219,7 @@ export class OverlayPlanner {
     const isSame =
       records.length === stored.size &&
       records.every((each) => sameJson(each, stored.get(each.machine)))
-    if (readdressed.size > 0 || !isSame) this.#pending.affectsShared = true
+    if (readdressed.size > 0 || !isSame) this.#pending.isShared = true
   }
 
   #subnetRecords(): readonly OverlaySubnetRecord[] {
