@@ -68,6 +68,9 @@ export class UnitTable<Row> implements Rows<Row> {
     // After so many changes, building an index again costs less than correcting it.
     if (this.#changesSinceQuery > fewRows + this.#rows.length / 8) this.#indexes.clear()
     for (const [keyOf, index] of this.#indexes) {
+      // Most rows are in few of the indexes.
+      const isIndexed = (row: Row): boolean => isKey(keyOf(row))
+      if (!rows.some(isIndexed) && !earlier.some(isIndexed)) continue
       const added = group(rows, keyOf)
       for (const key of new Set([...group(earlier, keyOf).keys(), ...added.keys()])) {
         const members = index.get(key) ?? []
@@ -97,11 +100,13 @@ export class UnitTable<Row> implements Rows<Row> {
   }
 }
 
+const isKey = (key: unknown): boolean => key !== undefined && key !== false
+
 function group<Row>(rows: readonly Row[], keyOf: (row: Row) => unknown): Map<unknown, Row[]> {
   const groups = new Map<unknown, Row[]>()
   for (const row of rows) {
     const key = keyOf(row)
-    if (key === undefined || key === false) continue
+    if (!isKey(key)) continue
     const members = groups.get(key)
     if (members === undefined) groups.set(key, [row])
     else members.push(row)

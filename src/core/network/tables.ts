@@ -116,7 +116,7 @@ export function portRoutes({
     .toSorted(byText(([key]) => key))
     .flatMap(([, unsorted]) => {
       const all = unsorted.toSorted(
-        byText(({ backend }) => `${backend.service} ${backend.address}`),
+        (a, b) => byService(a.backend, b.backend) || byAddress(a.backend, b.backend),
       )
       // Docker itself publishes the forwarded ports of this machine's containers, so those ports need no route.
       if (all.some(({ backend }) => backend.isForwarded && backend.machine === machineId)) return []
@@ -136,5 +136,8 @@ export function portRoutes({
         )
     })
 }
+
+const byService = byText<BackendRecord>(({ service }) => service)
+const byAddress = byText<BackendRecord>(({ address }) => address)
 
 const prefixLengthOf = (hostAddress: string): number => Number(hostAddress.split('/')[1] ?? 32)

@@ -9,7 +9,7 @@ import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { DescriptionRecord } from '../../../core/records/schemas/overlay.ts'
 import { containerFor } from '../../../core/units/container.ts'
 import { defaultHostnameOf } from '../../../core/units/default-hostname.ts'
-import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { InstanceParser } from '../../../core/units/instances.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { isAlias } from '../../../core/units/sections/overlay.ts'
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
@@ -21,12 +21,14 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 /** A container is not listed if its labels, as JSON, exceed this length. */
 const labelCharactersMax = 32_768
 
+const parser = new InstanceParser()
+
 type Machine = Pick<MachineRecord, 'id' | 'name' | 'address'>
 
 /** The container is undefined if the unit file needs an environment file from the unit's machine. */
 function readContainer({ name, file }: Pick<UnitRecord, 'name' | 'file'>, machine: Machine) {
-  const parsed = parseContainerUnit(name, file)
-  const spec = parsed.ok ? parsed.spec : undefined
+  const parsed = parser.parse(name, file)
+  const spec = parsed.ok && parsed.spec.runsAs === 'container' ? parsed.spec : undefined
   const facts = {
     machineId: machineId(machine.id),
     hostname: machine.name,

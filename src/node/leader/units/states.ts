@@ -15,7 +15,11 @@ import type { UnitReport } from '../../replica/report-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
 
-const batchEveryMs = 50
+/**
+ * Each batch wakes the controllers, and what they write reaches the agents. So the pause after a batch grows with its size:
+ * it stays short up to 50 changes a second, and becomes long beyond that. A full batch could not be larger, so its pause is short.
+ */
+const pauseMs = { min: 50, max: 300, perChange: 20 }
 /** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
 const batchBytesMax = 1_048_576
 /** While this many reports wait, further ones are refused. */
@@ -131,7 +135,8 @@ export class UnitStates {
     }
     // A small batch that wrote nothing causes no pause. It was cheap, and must not delay the next change.
     if (then.length > 0 || isFull) {
-      this.#pausedUntilMs = this.#context.clock.monotonicMs() + batchEveryMs
+      this.#pausedUntilMs =
+        this.#context.clock.monotonicMs() + (isFull ? pauseMs.min : pauseMsAfter(then.length))
     }
     this.#writing = undefined
     this.#schedule()
@@ -163,6 +168,9 @@ export class UnitStates {
     return this.#context.store.member.store.get(key)?.value
   }
 }
+
+const pauseMsAfter = (changes: number): number =>
+  Math.min(Math.max(pauseMs.min, changes * pauseMs.perChange), pauseMs.max)
 
 const unitOf = (report: UnitReport): string =>
   report.kind === 'gone' ? report.unit : report.state.unit
