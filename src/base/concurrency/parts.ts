@@ -41,6 +41,43 @@ export function* filterYielding<T>(
   return kept
 }
 
+/** Like `filter`, for the values of a map. */
+export function* filterValuesYielding<Key, T>(
+  items: ReadonlyMap<Key, T>,
+  isKept: (item: T) => boolean,
+): Generator<undefined, Map<Key, T>> {
+  const kept = new Map<Key, T>()
+  yield* forEachYielding(items, ([key, item]) => {
+    if (isKept(item)) kept.set(key, item)
+  })
+  return kept
+}
+
+/** Like `map`. */
+export function* mapYielding<T, Result>(
+  items: Iterable<T>,
+  convert: (item: T) => Result,
+): Generator<undefined, Result[]> {
+  const results: Result[] = []
+  yield* forEachYielding(items, (item) => void results.push(convert(item)))
+  return results
+}
+
+/** Like `Map.groupBy`. */
+export function* groupYielding<T, Key>(
+  items: Iterable<T>,
+  keyOf: (item: T) => Key,
+): Generator<undefined, Map<Key, T[]>> {
+  const groups = new Map<Key, T[]>()
+  yield* forEachYielding(items, (item) => {
+    const key = keyOf(item)
+    const group = groups.get(key)
+    if (group === undefined) groups.set(key, [item])
+    else group.push(item)
+  })
+  return groups
+}
+
 type Compare<T> = (a: T, b: T) => number
 
 /** Like `toSorted`. */

@@ -12,6 +12,15 @@ export interface EventFilter {
   readonly sinceMs?: number | undefined
 }
 
+export interface EventSubjects {
+  readonly unit: string
+  readonly units?: readonly string[] | undefined
+}
+
+/** Empty for an event about a machine, or about a whole project. */
+export const unitsOfEvent = ({ unit, units = [] }: EventSubjects): readonly string[] =>
+  unit === '' ? [] : [unit, ...units]
+
 export type EventMatcher = (event: EventRecord) => boolean
 
 export function eventMatcher({ units, machine, sinceMs = 0 }: EventFilter): EventMatcher {

@@ -7,11 +7,12 @@
  * services.
  */
 import { assertNever } from '../../base/assert.ts'
-import { globMatches } from '../../base/text/glob.ts'
+import { globMatcher } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
 import { rowsOf, type Restriction, type SettingRow, settingRows } from '../units/limits/settings.ts'
 import type { UnitUses } from '../units/limits/uses.ts'
 import type { TokenRecord } from '../records/schemas/trust.ts'
+import { memoize } from '../../base/collections/memoize.ts'
 
 export interface TokenLimits {
   readonly units?: readonly string[]
@@ -45,8 +46,12 @@ export function parseUnitPattern(text: string): string | undefined {
     : `${text}.service`
 }
 
+const matchersOf = memoize((patterns: readonly string[]) =>
+  patterns.flatMap((pattern) => globMatcher(pattern) ?? []),
+)
+
 export const allowsUnit = ({ units }: TokenLimits, name: string): boolean =>
-  units === undefined || units.some((pattern) => globMatches(pattern, name))
+  units === undefined || matchersOf(units).some((matches) => matches(name))
 
 export const coversMachine = (
   { machines = {} }: TokenLimits,

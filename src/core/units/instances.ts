@@ -1,28 +1,29 @@
 /**
- * Parses a file once for all numbered instances of a template, if they differ in nothing but their names. Each instance
- * gets exactly what `parseUnit` would return, so permissions are still checked on its own name and settings.
+ * Parses a file once for all numbered instances of a template, if no rule interprets the number. Each instance gets
+ * exactly what `parseUnit` would return. See `docs/decisions/workloads.md`.
  */
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import type { ParseOptions } from './container-unit.ts'
 import { parseUnitName } from './names.ts'
-import type { ContainerParseResult, ParsedUnitName, ParseResult } from './types.ts'
+import type { ContainerUnitSpec, ParsedUnitName, ParseResult, UnexpandedText } from './types.ts'
 import { parseUnit } from './unit.ts'
-
-type Parsed = Extract<ContainerParseResult, { ok: true }>
+import { isNumberOnlyText, type ParsedInstance } from './instance-number.ts'
+import { memoize } from '../../base/collections/memoize.ts'
+import { isHostPathsVolume } from '../../base/units/resources.ts'
 
 /** The instances of one file come one after the other, so a few files are enough. */
 const filesMax = 16
 /** No instance that shares a result is longer than these, so none exceeds a limit that they keep. */
-const sampleNumber = '999999999'
-const controlNumber = '888888888'
+const sampleNumber = '987654321'
+const controlNumber = '876543210'
 const numbered = /^[\w.-]+@[1-9]\d{0,7}\.service$/
 
 interface Entry {
   readonly template: string | undefined
   readonly first: string
   /** Absent until a second instance has come. */
-  sample?: Parsed | 'none'
+  sample?: ParsedInstance | 'none'
 }
 
 export class InstanceParser {
@@ -39,12 +40,13 @@ export class InstanceParser {
     const parsed = parseUnitName(name)
     if (parsed.ok && numbered.test(name) && !mayMention(text, parsed.name)) {
       const sample = this.#sampleOf(parsed.name, text)
-      if (sample !== 'none') return renamed(sample, parsed.name, file)
+      if (sample !== 'none' && !hasHookFor(sample, parsed.name))
+        return renamed(sample, parsed.name, file)
     }
     return parseUnit(name, text, { ...this.#options, file })
   }
 
-  #sampleOf({ name, prefix, templateName }: ParsedUnitName, text: string): Parsed | 'none' {
+  #sampleOf({ name, prefix, templateName }: ParsedUnitName, text: string): ParsedInstance | 'none' {
     const entry = this.#entries.get(text)
     if (entry === undefined || entry.template !== templateName) {
       setNewest(this.#entries, text, { template: templateName, first: name }, filesMax)
@@ -61,54 +63,63 @@ const withoutQuotes = (text: string): string => text.replaceAll(/["'\\]/g, '')
 const mayMention = (text: string, { instance }: ParsedUnitName): boolean =>
   withoutQuotes(text).includes(`@${instance}`)
 
-/** The only specifier that a shared file may have. Each service of a Compose file has it. */
-const nameFlag = /\s--name \w[\w.-]*-%i\s/
+const hasHookFor = ({ spec }: ParsedInstance, { instance }: ParsedUnitName): boolean =>
+  spec.steps.some(({ action }) => action.kind === 'hook' && action.instance === instance)
 
-/**
- * Matches escapes too, because an escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a
- * line or before a quote encodes nothing.
- */
-export const specifierOrEscape = /%|\\(?!["\n])/
-
-function parseSample(prefix: string, text: string, options: ParseOptions): Parsed | undefined {
-  if (specifierOrEscape.test(text.replace(nameFlag, ' '))) return undefined
-  if (withoutQuotes(text).includes(sampleNumber)) return undefined
-  const parseInstance = (number: string): Parsed | undefined => {
+function parseSample(
+  prefix: string,
+  text: string,
+  options: ParseOptions,
+): ParsedInstance | undefined {
+  const parseInstance = (number: string): ParsedInstance | undefined => {
     const parsed = parseUnit(`${prefix}@${number}.service`, text, options)
-    return parsed.ok && parsed.spec.runsAs === 'container' ? (parsed as Parsed) : undefined
+    return parsed.ok && parsed.spec.runsAs === 'container' ? (parsed as ParsedInstance) : undefined
   }
   const sample = parseInstance(sampleNumber)
+  if (sample === undefined || !isNumberOnlyText(sample)) return undefined
+  // This finds any effect of the name that `renamed` lacks, and a file that has the sample's number itself.
   const control = parseInstance(controlNumber)
-  if (sample === undefined || control === undefined) return undefined
-  // Another command may name the container of one instance, or be a hook for one instance.
-  if (sample.options.some(({ name }) => name.startsWith('Exec') && name !== 'ExecStart'))
-    return undefined
-  // What looks like the flag may be a part of another value.
-  if (nameFlag.test(text) && sample.spec.containerName === control.spec.containerName)
-    return undefined
-  // The name has other effects too. For example, each instance has its own host paths.
+  if (control === undefined) return undefined
   return sameJson(renamed(sample, control.spec, control.spec.name), control) ? sample : undefined
 }
 
-function renamed(sample: Parsed, { name, instance }: ParsedUnitName, file: string): Parsed {
-  const { spec } = sample
-  const renumber = (text: string): string => text.replace(new RegExp(`${sampleNumber}$`), instance)
-  const words = spec.container.words.map((word) =>
-    word.map((part) =>
-      part.kind === 'text' && part.text === spec.containerName
-        ? { ...part, text: renumber(part.text) }
-        : part,
-    ),
-  )
-  return {
-    ...sample,
-    warnings: sample.warnings.map((each) => ({ ...each, file })),
-    spec: {
-      ...spec,
-      name,
-      instance,
-      containerName: spec.containerName && renumber(spec.containerName),
-      container: { ...spec.container, words, file },
-    },
+/** The sample from which each instance was made. */
+const samples = new WeakMap<ContainerUnitSpec, ParsedInstance>()
+
+function renamed(
+  sample: ParsedInstance,
+  { name, instance }: ParsedUnitName,
+  file: string,
+): ParsedInstance {
+  const { description, containerName, container, environment, needs } = sample.spec
+  const renumber = (text: string): string => text.replaceAll(sampleNumber, instance)
+  const renumberParts = (parts: UnexpandedText): UnexpandedText =>
+    parts.map((part) => (part.kind === 'text' ? { ...part, text: renumber(part.text) } : part))
+  const volumes = needs.volumes?.map((each) => (isHostPathsVolume(each) ? renumber(each) : each))
+  const spec = {
+    ...sample.spec,
+    name,
+    instance,
+    description: renumber(description),
+    containerName: containerName && renumber(containerName),
+    container: { ...container, words: container.words.map(renumberParts), file },
+    environment: environment.map((each) => ({ ...each, value: renumberParts(each.value) })),
+    needs: volumes?.some(isHostPathsVolume) ? { ...needs, volumes } : needs,
+  }
+  samples.set(spec, sample)
+  return { ...sample, spec, warnings: sample.warnings.map((each) => ({ ...each, file })) }
+}
+
+/**
+ * Runs `check` once for all instances that share a parse. The caller must not use what `instance-number.ts` counts as
+ * text, because the result has the sample's number there.
+ */
+export function onceForInstances<Result>(
+  check: (parsed: Pick<ParsedInstance, 'spec' | 'options'>) => Result,
+): typeof check {
+  const checkSample = memoize(check)
+  return (parsed) => {
+    const sample = samples.get(parsed.spec)
+    return sample === undefined ? check(parsed) : checkSample(sample)
   }
 }

@@ -42,6 +42,18 @@ export const firstWordOf = (name: string): string => name.replace(/(?<=.)[-@].*/
 /** A request for names has at most this many prefixes, which keeps its URL short. */
 export const namePrefixesMax = 20
 
+/**
+ * `meaningsOf` needs only the units that begin with one of these, unless the engine has changed a character of the name.
+ * Any dash may stand for the `@`, and a dot may begin the suffix of a container's name.
+ */
+export function unitPrefixesOf(word: string): readonly string[] {
+  const beforeDot = (text: string): string => text.replace(/\..*/s, '')
+  const instances = word
+    .matchAll(/-/g)
+    .map(({ index }) => `${word.slice(0, index)}@${beforeDot(word.slice(index + 1))}.`)
+  return [beforeDot(word), ...instances]
+}
+
 /** Keeps a hint on one line. */
 const candidatesMax = 5
 

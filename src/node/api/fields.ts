@@ -2,6 +2,7 @@
  * Shorthands for the typebox schemas of API responses. Each takes a description for the OpenAPI document.
  */
 import * as Type from 'typebox'
+import { namePrefixesMax } from '../../core/units/name-meanings.ts'
 
 const about = (description: string | undefined): Type.TSchemaOptions =>
   description === undefined ? {} : { description }
@@ -60,4 +61,10 @@ export function fieldsOf<Properties extends Type.TProperties, Name extends keyof
 /** The query of routes whose responses can quote unit files and the output of containers. */
 export const redactQuery = Type.Object({
   redact: Type.Optional(boolean('Leaves out what the scope `monitor` does not see.')),
+})
+
+export const unitPrefixes = Type.Array(Type.String({ pattern: '^[\\w.:@-]{1,256}$' }), {
+  maxItems: namePrefixesMax,
+  description:
+    'The node may leave out the units whose names begin with none of these, and their services.',
 })

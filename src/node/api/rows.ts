@@ -5,7 +5,13 @@
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
-import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
+import {
+  forEachYielding,
+  runWithoutYielding,
+  filterYielding,
+  groupYielding,
+  sortYielding,
+} from '../../base/concurrency/parts.ts'
 import {
   describeVolume,
   isHostPathsVolume,
@@ -85,12 +91,15 @@ function memberRow(records: ClusterRecords, view: MemberView, member: MemberReco
   }
 }
 
+export const machineRows = (records: ClusterRecords): MachineRow[] =>
+  runWithoutYielding(machineRowsYielding(records))
+
 /** `placed`: all placements, if `records` has only some. */
-export function machineRows(
+export function* machineRowsYielding(
   records: ClusterRecords,
   placed: readonly { readonly key: string }[] = records.placements,
-): MachineRow[] {
-  const byMachine = Map.groupBy(placed, ({ key }) =>
+): Generator<undefined, MachineRow[]> {
+  const byMachine = yield* groupYielding(placed, ({ key }) =>
     key.slice(placementKind.prefix.length, key.lastIndexOf('/')),
   )
   return sortedMachines(records).map((machine) => {
@@ -178,7 +187,7 @@ function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingU
   const unitsOnMachines = new Map(
     [
       ...records.placements.map(({ value }) => value),
-      ...statesWithoutPlacement(records),
+      ...runWithoutYielding(unplacedYielding(records)).running,
       ...leaving,
     ].map((each) => [`${each.machine}/${each.unit}`, each] as const),
   )
@@ -234,15 +243,14 @@ export function* unitRowsYielding(
   records: ClusterRecords,
   onlyUnit?: string,
 ): Generator<undefined, UnitRow[]> {
-  const placementsByUnit = Map.groupBy(records.placements, ({ value }) => value.unit)
-  const statesByUnit = Map.groupBy(statesWithoutPlacement(records), ({ unit }) => unit)
-  const stopping = stoppingMachinesOf(records)
+  const placementsByUnit = yield* groupYielding(records.placements, ({ value }) => value.unit)
+  const { running, stopping } = yield* unplacedYielding(records)
+  const statesByUnit = yield* groupYielding(running, ({ unit }) => unit)
   const names = [...placementsByUnit.keys(), ...statesByUnit.keys(), ...stopping.keys()]
-  const destroyed = [...new Set(names.filter((name) => !records.units.has(name)))]
-    .toSorted(compareText)
-    .map(
-      (name) => ({ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 }) as const,
-    )
+  const gone = new Set(yield* filterYielding(names, (name) => !records.units.has(name)))
+  const destroyed = (yield* sortYielding([...gone], compareText)).map(
+    (name) => ({ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 }) as const,
+  )
   const rows: UnitRow[] = []
   yield* forEachYielding([...records.units.values(), ...destroyed], (unit) => {
     if ((onlyUnit !== undefined && unit.name !== onlyUnit) || isTemplate(unit.name)) return
@@ -331,38 +339,36 @@ function scheduledState(
   return { state: isRunning || hasBegun ? 'launched' : 'loaded', machine }
 }
 
-/** Units that run without a placement: their machine is stopping them, or has just come back. */
-function statesWithoutPlacement(records: ClusterRecords): UnitStateRecord[] {
-  const placedKeys = new Set(
-    records.placements.map(({ value }) => `${value.machine}/${value.unit}`),
-  )
-  return [...records.states].flatMap(([key, state]) =>
-    placedKeys.has(key) || !isUnderWay(state) || !isReady(records, state.machine) ? [] : [state],
-  )
+/** The units that are on a machine without a placement. */
+interface Unplaced {
+  /** Their machine is stopping them, or has just come back. */
+  readonly running: readonly UnitStateRecord[]
+  /** By unit: the other machines that it was removed from, and that have not reported (or cannot report) its stop. */
+  readonly stopping: ReadonlyMap<string, readonly string[]>
 }
 
-/**
- * Maps each unit to the machines where it may still be stopping. The unit was removed from these machines, but they
- * have not reported (or cannot report) that it has stopped.
- */
-function stoppingMachinesOf(records: ClusterRecords): ReadonlyMap<string, readonly string[]> {
-  // `unitRowsYielding` already makes a row for each of these units on these machines.
-  const unitsWithRows = [
-    ...records.placements.map(({ value }) => value),
-    ...statesWithoutPlacement(records),
-  ]
-  const keysWithRows = new Set(unitsWithRows.map(({ machine, unit }) => `${machine}/${unit}`))
-  const unknownStates = [...records.states.values()].filter(
-    ({ run, machine }) => run.state === 'unknown' && isReady(records, machine),
-  )
+function* unplacedYielding(records: ClusterRecords): Generator<undefined, Unplaced> {
+  const keysWithRows = new Set<string>()
+  yield* forEachYielding(records.placements, ({ value }) => {
+    keysWithRows.add(`${value.machine}/${value.unit}`)
+  })
+  const running: UnitStateRecord[] = []
+  const unknownStates: UnitStateRecord[] = []
+  yield* forEachYielding(records.states, ([key, state]) => {
+    if (keysWithRows.has(key) || !isReady(records, state.machine)) return
+    if (isUnderWay(state)) {
+      running.push(state)
+      keysWithRows.add(key)
+    } else if (state.run.state === 'unknown') unknownStates.push(state)
+  })
   const stopping = new Map<string, string[]>()
-  for (const { machine, unit } of [...unknownStates, ...records.leaving]) {
+  yield* forEachYielding([...unknownStates, ...records.leaving], ({ machine, unit }) => {
     const status = records.machines.get(machine)?.status ?? 'left'
-    if (status === 'left' || keysWithRows.has(`${machine}/${unit}`)) continue
+    if (status === 'left' || keysWithRows.has(`${machine}/${unit}`)) return
     keysWithRows.add(`${machine}/${unit}`)
     stopping.set(unit, [...(stopping.get(unit) ?? []), machine])
-  }
-  return stopping
+  })
+  return { running, stopping }
 }
 
 function stoppingRow(records: ClusterRecords, unit: UnitRecord, machine: string): UnitRow {

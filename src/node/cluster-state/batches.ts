@@ -6,6 +6,7 @@ import { faultOfSize } from '../../core/store/check.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
+import type { EventWriter } from './events.ts'
 import {
   commitAndAwaitApplied,
   decideAndCommit,
@@ -98,7 +99,8 @@ async function decideTogether<T, C extends RecordContext>(
   const slices = new TimeSlices(context.clock)
   const compares = new Map<string, Compare>()
   const writes = new Map<string, Operation>()
-  const reading = await withPendingWrites(context, writes)
+  const unitEvents: EventWriter['unitEvents'] = new Map()
+  const reading = await withPendingWrites({ ...context, unitEvents }, writes)
   const value: T[] = []
   let transaction = { compare: [] as Compare[], then: [] as Operation[] }
   for (const decide of all) {

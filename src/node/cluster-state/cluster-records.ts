@@ -1,5 +1,5 @@
 /** The cluster's records, all as of one revision. */
-import { forEachYielding } from '../../base/concurrency/parts.ts'
+import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import type { Snapshot } from '../../core/placement/types.ts'
@@ -23,12 +23,13 @@ import type { OverlaySubnetRecord } from '../../core/records/schemas/overlay.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
-import { listAll, listRecords } from './follow.ts'
+import { listAll, listRecords, listByPrefixes } from './follow.ts'
 import { type RecordReader, timeSlicedReader } from './record-access.ts'
 import { snapshotYielding } from './scheduler-input.ts'
 import { parseUnitFiles, unitFileOf } from './unit-files.ts'
 import { listUnits, type UnitQuery } from './units.ts'
 import { type Service } from '../../core/records/schemas/service.ts'
+import { coveringPrefixes, prefixOfPattern, withoutInstance } from '../../base/text/prefixes.ts'
 
 export interface ClusterRecords {
   readonly revision: Revision
@@ -62,18 +63,27 @@ export interface ClusterRecords {
  */
 const attemptsMax = 3
 
-/** `prefix` chooses services and units. `only` and `except`, which needs a `prefix`, choose units, with their placements and states. */
-type Selection = Pick<UnitQuery, 'prefix' | 'except' | 'only'>
+/** Chooses units, with their placements and states. `except` needs exactly one prefix. */
+export interface Selection extends Pick<UnitQuery, 'except' | 'only'> {
+  /** The beginnings of the units' names. Other units, and their services, may be left out. */
+  readonly prefixes?: readonly string[] | undefined
+}
+
+export const selectionOfUnit = (name: string): Selection => ({
+  prefixes: [prefixOfPattern(name)],
+  only: (unit) => unit === name,
+})
 
 /** Rejects as `StoreAccess.range` does. */
 export async function readCluster(
   store: RecordReader,
   consistency: Consistency = 'local',
   selection: Selection = {},
+  slices?: TimeSlices,
 ): Promise<ClusterRecords> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await readOnce(store, consistency, selection)
+      return await readOnce(store, consistency, selection, slices)
     } catch (error) {
       if (!isJangadaError(error, 'JGD_COMPACTED') || attempt === attemptsMax) throw error
     }
@@ -89,17 +99,21 @@ export async function readClusterWithFiles(
   consistency: Consistency = 'local',
   selection: Selection = {},
 ): Promise<ClusterRecords> {
-  const records = await readCluster(timeSlicedReader({ store, clock }), consistency, selection)
+  const slices = new TimeSlices(clock)
+  const reader = timeSlicedReader({ store, clock })
+  const records = await readCluster(reader, consistency, selection, slices)
+  const { prefixes = [''], only } = selection
   // `parseUnitFiles` would forget the files of all other units.
-  if (!selection.prefix && !selection.only) await parseUnitFiles(records.units, clock)
-  else await new TimeSlices(clock).runToEnd(forEachYielding(records.units.values(), unitFileOf))
+  if (prefixes.includes('') && !only) await parseUnitFiles(records.units, clock)
+  else await slices.runToEnd(forEachYielding(records.units.values(), unitFileOf))
   return records
 }
 
 async function readOnce(
   store: RecordReader,
   consistency: Consistency,
-  { prefix = '', except, only }: Selection,
+  selection: Selection,
+  slices: TimeSlices | undefined,
 ): Promise<ClusterRecords> {
   const settingsKey = { key: keyspace.clusterSettings.key('cluster') }
   const first = await store.range(settingsKey, consistency)
@@ -109,21 +123,7 @@ async function readOnce(
     listRecords(store, kind, 'local', { at })
   const machines = await read<MachineRecord>(keyspace.machines)
   const members = await read<MemberRecord>(keyspace.members)
-  const readByMachine = async <T>(kind: RecordKind<T, readonly string[]>) => {
-    if (prefix === '') return listRecords(store, kind, 'local', { at, only })
-    const found: (readonly Stored<T>[])[] = []
-    for (const { value } of machines)
-      found.push(
-        await listRecords(store, kind, 'local', { at, under: [value.id], prefix, except, only }),
-      )
-    return found.flat()
-  }
-  const units = await listUnits(store, { at, prefix, except, only })
-  const services = await listRecords<Service>(store, keyspace.services, 'local', { at, prefix })
-  const placements = await readByMachine<PlacementRecord>(keyspace.placements)
-  const states = await readByMachine<UnitStateRecord>(keyspace.states)
-  const crashes = await listRecords<CrashRecord>(store, keyspace.crashes, 'local', { at, prefix })
-  const leaving = await readByMachine<LeavingRecord>(keyspace.leavingUnits)
+  const ofUnits = await readSelected(store, { ...selection, at }, machines, slices)
   const volumes = await read<VolumeRecord>(keyspace.volumes)
   const subnets = await read<OverlaySubnetRecord>(keyspace.overlaySubnets)
   const [alarm] = await read<QuotaAlarmRecord>(keyspace.quotaAlarm)
@@ -134,16 +134,53 @@ async function readOnce(
     settings: settings && keyspace.clusterSettings.read(settings)?.value,
     machines: new Map(machines.map(({ value }) => [value.id, value])),
     members: members.map(({ value }) => value),
-    units: new Map(units.map(({ value }) => [value.name, value])),
-    services: new Map(services.map(({ value }) => [value.name, value])),
-    placements,
+    ...ofUnits,
     jobs: new Set(jobs.items.map(({ key }) => keyspace.jobs.partsOf(key)[0])),
     storeFull: alarm?.value,
-    leaving: leaving.map(({ value }) => value),
     volumes: volumes.map(({ value }) => value),
     overlaySubnets: new Map(subnets.map(({ value }) => [value.machine, value])),
-    crashes: new Map(crashes.map(({ value }) => [value.unit, value])),
-    states: new Map(states.map(({ value }) => [`${value.machine}/${value.unit}`, value])),
+  }
+}
+
+async function readSelected(
+  store: RecordReader,
+  { prefixes: wanted = [''], ...query }: Selection & { readonly at: Revision },
+  machines: readonly Stored<MachineRecord>[],
+  slices: TimeSlices | undefined,
+) {
+  const { at } = query
+  const prefixes = coveringPrefixes(wanted)
+  const readByName = <T>(kind: RecordKind<T, readonly string[]>, some: readonly string[]) =>
+    listByPrefixes(some, (prefix) => listRecords(store, kind, 'local', { at, prefix }))
+  const readByMachine = async <T>(kind: RecordKind<T, readonly string[]>) => {
+    if (prefixes.includes('')) return listRecords(store, kind, 'local', { at, only: query.only })
+    const found: (readonly Stored<T>[])[] = []
+    for (const { value } of machines) {
+      for (const prefix of prefixes)
+        found.push(await listRecords(store, kind, 'local', { ...query, under: [value.id], prefix }))
+    }
+    return found.flat()
+  }
+  const keyed = async <T>(all: readonly Stored<T>[], keyOf: (value: T) => string) => {
+    const values = new Map<string, T>()
+    const parts = forEachYielding(all, ({ value }) => void values.set(keyOf(value), value))
+    if (slices === undefined) runWithoutYielding(parts)
+    else await slices.runToEnd(parts)
+    return values
+  }
+  const units = await listByPrefixes(prefixes, (prefix) => listUnits(store, { ...query, prefix }))
+  const services = await readByName<Service>(keyspace.services, prefixes.map(withoutInstance))
+  const placements = await readByMachine<PlacementRecord>(keyspace.placements)
+  const states = await readByMachine<UnitStateRecord>(keyspace.states)
+  const crashes = await readByName<CrashRecord>(keyspace.crashes, prefixes)
+  const leaving = await readByMachine<LeavingRecord>(keyspace.leavingUnits)
+  return {
+    units: await keyed(units, ({ name }) => name),
+    services: await keyed(services, ({ name }) => name),
+    placements,
+    states: await keyed(states, ({ machine, unit }) => `${machine}/${unit}`),
+    crashes: await keyed(crashes, ({ unit }) => unit),
+    leaving: leaving.map(({ value }) => value),
   }
 }
 

@@ -16,6 +16,8 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { type KeyRange, listAll } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
+import { listNames } from '../../base/text/text.ts'
+import { serviceOf } from '../../base/units/services.ts'
 
 /** Parsing this many events takes about one time slice, after which the reader yields to the event loop. */
 const eventsPerPage = 1000
@@ -28,6 +30,8 @@ export interface EventWriter {
   readonly entropy: Entropy
   /** The default author of events: the sender of the current request, or the leader. */
   readonly author?: () => Author | undefined
+  /** Set while several decisions go into one transaction, in which a later write of a key replaces an earlier one. */
+  readonly unitEvents?: Map<string, { readonly key: string; readonly units: Set<string> }>
 }
 
 /** A stored event may have any kind, but a new event needs a kind from the table in `event-kinds.ts`. */
@@ -39,10 +43,42 @@ export interface NewEvent extends Partial<EventRecord> {
 
 /** `message` is a sentence that says what happened. It also says why, unless a user requested the action. */
 export function putEvent(writer: EventWriter, event: NewEvent): Operation {
-  const atMs = writer.clock.wallMs()
+  const record = recordOf(writer, event)
+  return events.put(record, newKeyOf(writer, record))
+}
+
+function recordOf(writer: EventWriter, event: NewEvent): EventRecord {
   const author = event.author ?? writer.author?.()
-  const record = eventRecord(atMs, { ...event, ...(author && { author }) })
-  return events.put(record, eventKey(atMs, toHex(writer.entropy.bytes(6)), event))
+  return eventRecord(writer.clock.wallMs(), { ...event, ...(author && { author }) })
+}
+
+const newKeyOf = ({ entropy }: EventWriter, record: EventRecord): string =>
+  eventKey(record.atMs, toHex(entropy.bytes(6)), record)
+
+/**
+ * Says that a client has changed a unit. `change` is a participle, such as `stopped`. In one transaction, the units of a
+ * service with the same change share an event. They fit, because a transaction has at most `eventUnitsMax` writes.
+ */
+export function putUnitEvent(
+  writer: EventWriter,
+  kind: EventKind,
+  unit: string,
+  change: string,
+): Operation {
+  const group = `${serviceOf(unit)} ${change}`
+  const earlier = writer.unitEvents?.get(group)
+  const units = (earlier?.units ?? new Set<string>()).add(unit)
+  const names = [...units]
+  const record = recordOf(writer, {
+    kind,
+    severity: 'info',
+    message: `${listNames(names)} ${names.length > 1 ? 'were' : 'was'} ${change}`,
+    unit: names[0] ?? unit,
+    ...(names.length > 1 && { units: names }),
+  })
+  const key = earlier?.key ?? newKeyOf(writer, record)
+  writer.unitEvents?.set(group, { key, units })
+  return events.put(record, key)
 }
 
 /** Writes the event about an action that changes no record. Never rejects, because the action has already succeeded. */

@@ -10,6 +10,7 @@ import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency, StoreAccess } from '../replica/store-access.ts'
+import { coveringPrefixes } from '../../base/text/prefixes.ts'
 
 export interface KeyRange {
   readonly key: string
@@ -191,6 +192,16 @@ export async function listRecords<T>(
   for (const part of rangesAround(range, gaps))
     listedAt = await readPages(store, part, consistency, { at: listedAt, keysOnly: false }, onPage)
   return records
+}
+
+/** Joins the lists for a few prefixes that cover `prefixes`, in the order of their keys. */
+export async function listByPrefixes<T>(
+  prefixes: readonly string[],
+  list: (prefix: string) => Promise<readonly T[]>,
+): Promise<readonly T[]> {
+  let found: readonly T[] = []
+  for (const prefix of coveringPrefixes(prefixes)) found = found.concat(await list(prefix))
+  return found
 }
 
 /** The parts of `range` whose keys begin with none of `prefixes`. */

@@ -16,7 +16,7 @@ import { createdNetworks } from '../../core/units/docker/network-create.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { hostPortsOf } from '../../core/units/limits/uses.ts'
 import { hasStartHooks } from '../../core/units/hooks.ts'
-import { InstanceParser, specifierOrEscape } from '../../core/units/instances.ts'
+import { InstanceParser } from '../../core/units/instances.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -113,12 +113,18 @@ function forgetSharedFiles(): void {
 
 const parser = new InstanceParser()
 
+/** For what `UnitFile` lacks. Undefined for a host unit, and for a file that this binary does not understand. */
+export function containerUnitOf(name: string, text: string): ContainerUnitSpec | undefined {
+  const parsed = parser.parse(name, text)
+  return parsed.ok && parsed.spec.runsAs === 'container' ? parsed.spec : undefined
+}
+
 /** The instances of a template have the same text. They share one result if their names cannot affect it. */
 function parseOrShare(name: string, text: string): UnitFile {
   if (!isIndependentOfName(name, text)) return toUnitFile(parser.parse(name, text))
   const shared = sharedFiles.get(text)
   if (shared !== undefined) return shared
-  const parsed = parseUnit(name, text)
+  const parsed = parser.parse(name, text)
   const file = toUnitFile(parsed)
   // Do not share the result for a host unit: its validity also depends on the length of its name.
   if (!parsed.ok || parsed.spec.runsAs === 'host') return file
@@ -129,6 +135,12 @@ function parseOrShare(name: string, text: string): UnitFile {
   sharedCharacters += text.length
   return file
 }
+
+/**
+ * Matches escapes too, because an escape such as `\x25` can encode the `%` of a specifier. A backslash at the end of a
+ * line or before a quote encodes nothing.
+ */
+const specifierOrEscape = /%|\\(?!["\n])/
 
 /**
  * Whether the unit is an instance of a service, and its file neither has a specifier nor names the unit itself or

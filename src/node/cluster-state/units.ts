@@ -12,6 +12,7 @@ import type { Consistency } from '../replica/store-access.ts'
 import { type KeyRange, listRecords, type RangeCopy } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 import type { PinnedImage } from '../../base/units/image-digests.ts'
+import { withoutInstance } from '../../base/text/prefixes.ts'
 
 export type UnitKind = RecordKind<UnitRecord, [name: string]>
 
@@ -113,7 +114,7 @@ export function rangeOfService(service: string): KeyRange {
 export interface UnitQuery {
   /** Only the units of this service, including its template. */
   readonly service?: string
-  /** Only the units whose names begin with this text, which has no `@`. Not together with `service`. */
+  /** Only the units whose names begin with this text. Not together with `service`. */
   readonly prefix?: string
   /** Not the instances of these templates, such as `shop-web@`. Each begins with `prefix`. */
   readonly except?: readonly string[] | undefined
@@ -129,7 +130,11 @@ export async function listUnits(
 ): Promise<readonly Stored<UnitRecord>[]> {
   const options = { prefix, at: at ?? (await store.range({ key: units.prefix }, 'local')).revision }
   const under = service === undefined ? [] : [service]
-  const stored = await listRecords(store, revisions, 'local', { ...options, under })
+  const stored = await listRecords(store, revisions, 'local', {
+    ...options,
+    under,
+    prefix: withoutInstance(prefix),
+  })
   const files = new Map(stored.map(({ key, value }) => [key, value.file]))
   const range = service === undefined ? units.range : rangeOfService(service)
   const read: UnitKind['read'] = (item) => {

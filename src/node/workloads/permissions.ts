@@ -27,11 +27,24 @@ import {
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import type { HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
-import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
-import { type RecordReader } from '../cluster-state/record-access.ts'
+import {
+  type ClusterRecords,
+  readClusterWithFiles,
+  type Selection,
+} from '../cluster-state/cluster-records.ts'
+import { type RecordReader, type StoreContext } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { readUnit } from '../cluster-state/units.ts'
 import { isProxyUnit, proxyPrefix } from '../../base/network/proxy.ts'
+import { onceForInstances } from '../../core/units/instances.ts'
+import { type EventSubjects, unitsOfEvent } from '../../core/records/event-filter.ts'
+import {
+  filterValuesYielding,
+  filterYielding,
+  runWithoutYielding,
+} from '../../base/concurrency/parts.ts'
+import { prefixOfPattern } from '../../base/text/prefixes.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
 
 export interface Permissions {
   /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
@@ -190,12 +203,14 @@ export const describeHostUnit = (
   fileName: string,
 ): string => `${fileName} is a host unit (${line === 0 ? '' : `line ${line}: `}${reason})`
 
+const privilegedSettingsOf = onceForInstances(privilegedSettings)
+
 function requireMaySubmitContainer(
   permissions: Permissions,
   parsed: ParsedFile,
   fileName: string,
 ): void {
-  const [first, ...more] = permissions.isPrivileged ? [] : privilegedSettings(parsed)
+  const [first, ...more] = permissions.isPrivileged ? [] : privilegedSettingsOf(parsed)
   if (first !== undefined) {
     const others = more.length === 0 ? '' : ` (and ${more.length} more)`
     const message = `${describeSetting(fileName, first)}${others}: you may not submit privileged units`
@@ -245,8 +260,7 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
 const describeSetting = (fileName: string, { line, setting, effect }: PrivilegedSetting): string =>
   `${fileName}${line === 0 ? '' : `:${line}`}: ${setting} ${effect}`
 
-interface EventText {
-  readonly unit: string
+interface EventText extends EventSubjects {
   readonly message: string
 }
 
@@ -271,9 +285,38 @@ const fullVisibility: UnitVisibility = {
   visibleEvents: (events) => events,
 }
 
-export function visibleTo({ limits }: Permissions, all: ClusterRecords): VisibleRecords {
+/** The units of `wanted` whose names the caller's limits allow. */
+export function selectionFor({ limits }: Permissions, wanted: Selection = {}): Selection {
+  if (limits?.units === undefined) return wanted
+  const allowed = limits.units.map(prefixOfPattern)
+  const { prefixes = [''], only = () => true } = wanted
+  const within = (some: readonly string[], others: readonly string[]) =>
+    some.filter((each) => others.some((other) => each.startsWith(other)))
+  return {
+    prefixes: [...within(prefixes, allowed), ...within(allowed, prefixes)],
+    only: (unit) => only(unit) && allowsUnit(limits, unit),
+  }
+}
+
+/** Works in time slices. Even `all` has only the units of `selection`, by default those that the caller's limits allow. */
+export async function readVisibleRecords(
+  context: Pick<StoreContext, 'store' | 'clock'>,
+  permissions: Permissions,
+  selection = selectionFor(permissions),
+): Promise<VisibleRecords> {
+  const records = await readClusterWithFiles(context, 'local', selection)
+  return new TimeSlices(context.clock).runToEnd(visibleToYielding(permissions, records))
+}
+
+export const visibleTo = (permissions: Permissions, all: ClusterRecords): VisibleRecords =>
+  runWithoutYielding(visibleToYielding(permissions, all))
+
+export function* visibleToYielding(
+  { limits }: Permissions,
+  all: ClusterRecords,
+): Generator<undefined, VisibleRecords> {
   if (limits === undefined) return { visible: all, all, ...fullVisibility }
-  const units = new Map([...all.units].filter(([, unit]) => coversUnit(limits, unit)))
+  const units = yield* filterValuesYielding(all.units, (unit) => coversUnit(limits, unit))
   const { isVisible, redactOthers, visibleEvents } = visibilityOf(limits, all.units)
   const machines = new Map(
     [...all.machines].filter(([, { metadata }]) => coversMachine(limits, metadata)),
@@ -284,16 +327,18 @@ export function visibleTo({ limits }: Permissions, all: ClusterRecords): Visible
     units,
     machines,
     members: all.members.filter(({ machineId }) => machines.has(machineId)),
-    placements: all.placements.filter(({ value }) => hasVisibleUnit(value)),
-    crashes: new Map([...all.crashes].filter(([, crash]) => hasVisibleUnit(crash))),
-    leaving: all.leaving.filter(hasVisibleUnit),
-    states: new Map([...all.states].filter(([, state]) => hasVisibleUnit(state))),
-    volumes: all.volumes.filter((volume) => coversVolume(limits, volume)),
+    placements: yield* filterYielding(all.placements, ({ value }) => hasVisibleUnit(value)),
+    crashes: yield* filterValuesYielding(all.crashes, hasVisibleUnit),
+    leaving: yield* filterYielding(all.leaving, hasVisibleUnit),
+    states: yield* filterValuesYielding(all.states, hasVisibleUnit),
+    volumes: yield* filterYielding(all.volumes, (volume) => coversVolume(limits, volume)),
   }
   return { visible, all, isVisible, redactOthers, visibleEvents }
 }
 
 const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g
+
+export const unitNamesIn = (text: string): readonly string[] => text.match(unitNamePattern) ?? []
 
 /** The returned functions look up unit names in `units`. If a named unit exists, `units` must have its record. */
 function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord>): UnitVisibility {
@@ -306,9 +351,12 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
   const redactOthers = (text: string): string =>
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
   const visibleEvents = <E extends EventText>(events: readonly E[]): readonly E[] =>
-    events
-      .filter(({ unit }) => unit !== '' && isVisible(unit))
-      .map((event) => ({ ...event, message: redactOthers(event.message) }))
+    events.flatMap((event) => {
+      const own = unitsOfEvent(event).filter(isVisible)
+      const [unit] = own
+      if (unit === undefined) return []
+      return [{ ...event, unit, units: own, message: redactOthers(event.message) }]
+    })
   return { isVisible, redactOthers, visibleEvents }
 }
 
@@ -334,11 +382,12 @@ export async function readVisibleEvents<E extends EventText>(
   permissions: Permissions,
   events: readonly E[],
 ): Promise<readonly E[]> {
-  if (permissions.limits === undefined) return events
-  const names = events.flatMap(({ unit, message }) => [
-    unit,
-    // oxlint-disable-next-line jangada/no-message-matching -- Finds the names to redact, whatever the wording.
-    ...(message.match(unitNamePattern) ?? []),
-  ])
+  const { limits } = permissions
+  if (limits === undefined) return events
+  const names = events.flatMap((event) => {
+    const allowed = unitsOfEvent(event).filter((name) => allowsUnit(limits, name))
+    // Only a limit to machines can hide some of these units and not the others.
+    return [...(limits.machines ? allowed : allowed.slice(0, 1)), ...unitNamesIn(event.message)]
+  })
   return (await readUnitVisibility(store, permissions, names)).visibleEvents(events)
 }

@@ -7,6 +7,7 @@ import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import { ids, machine, makeNode, placement, unitFile } from './fixture.ts'
 import { rollOut } from './rollouts.ts'
 import { slowClock } from './slow-clock.ts'
+import { readClusterWithFiles } from '../../../src/node/cluster-state/cluster-records.ts'
 
 const count = 1500
 
@@ -34,7 +35,7 @@ t.test('why, plan and rebalance requests yield to the event loop repeatedly', as
     return clock.loopReleases - before
   }
   await node.ask('GET', '/v1/units')
-  const listing = await countLoopReleases(() => node.ask('GET', '/v1/units'))
+  const listing = await countLoopReleases(() => readClusterWithFiles(node.context))
   const many = Array.from({ length: 300 }, (_, at) => ({
     name: `new-${at}.service`,
     file: unitFile('busybox true'),

@@ -20,7 +20,7 @@ export const eventSchema = Type.Object({
   fromMachine: Type.Optional(text),
   /** The project that was changed. */
   project: Type.Optional(text),
-  /** The units that a deployment of a project has changed. */
+  /** The services that a deployment of a project has changed, or all units if `unit` is only the first. */
   units: Type.Optional(Type.Array(text, { maxItems: eventUnitsMax })),
   /** Absent if the caller was not authenticated. */
   author: Type.Optional(author),

@@ -148,6 +148,13 @@ export function mountsOf(words: readonly string[]): HostConfig {
   return reader.draft.hostConfig
 }
 
+/** The values of the flags, except scripts, and the words after the image. Ignores mistakes. */
+export function splitRunWords(words: readonly string[]) {
+  const reader = new FlagReader(words, { variable: () => '', read: () => ({ kind: 'later' }) })
+  const command = reader.readFlags()?.slice(1) ?? []
+  return { values: reader.values, command }
+}
+
 /** Undefined if a value that depends on the machine can change the registry. In `redis:${TAG}`, the value is a tag. */
 export function knownRegistryOf(image: string): string | undefined {
   const registry = registryOfImage(image)
@@ -185,7 +192,7 @@ class FlagReader {
    * The flag values, each with the text that represents it in messages. Excludes values that are interpreted by a
    * shell in the container.
    */
-  readonly values: { readonly value: string; readonly text: string }[] = []
+  readonly values: { readonly flag: string; readonly value: string; readonly text: string }[] = []
   /** A value depends on the machine, so the draft is incomplete. */
   isIncomplete = false
   /** The name of a secret depends on the machine, or on the instance of a template. */
@@ -324,7 +331,7 @@ class FlagReader {
     const text = flag.name === 'env' ? value.replace(/=.*$/s, '=…') : value
     const isScript =
       flag.name === 'health-cmd' || (flag.name === 'entrypoint' && value.startsWith('['))
-    if (!isScript) this.values.push({ value, text: `${written}: ${text}` })
+    if (!isScript) this.values.push({ flag: flag.name, value, text: `${written}: ${text}` })
     const isUnknown = value.includes(unknownValue)
     if (isUnknown) this.isIncomplete = true
     if (isUnknown && flag.name === 'secret') this.hasUnknownSecret = true

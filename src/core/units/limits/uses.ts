@@ -17,6 +17,7 @@ import {
 } from '../privileged-settings.ts'
 import { valuesOfKey } from '../sections/service.ts'
 import type { HostUnitSpec, LocatedOption, UnitSpec } from '../types.ts'
+import { onceForInstances } from '../instances.ts'
 
 export interface UnitUses {
   readonly name: string
@@ -53,6 +54,8 @@ const noContainer = {
   isJob: false,
 } as const
 
+const requestOf = onceForInstances(requestOnAnyMachine)
+
 const keysOf = (options: readonly LocatedOption[]): readonly string[] => [
   ...new Set(options.map(({ section, name }) => `${section}.${name}`)),
 ]
@@ -75,7 +78,7 @@ export function usesOfContainer(parsed: ParsedFile): UnitUses | undefined {
     pathsOf: composeValues('PathsOf'),
     projects: composeValues('Project'),
   }
-  const request = requestOnAnyMachine(parsed)
+  const request = requestOf(parsed)
   if (request === undefined)
     return spec.kind === 'template' ? { ...ofFile, ...noContainer } : undefined
   const { container, blobMounts } = request
@@ -123,7 +126,7 @@ export const usesOfHostUnit = ({ name, options, placement, dependencies }: HostU
  */
 export function hostPortsOf(spec: UnitSpec): readonly PortRange[] {
   const mayPublish = spec.runsAs === 'container' && spec.mayPublishPorts && spec.kind !== 'template'
-  const request = mayPublish ? requestOnAnyMachine({ spec, options: [] }) : undefined
+  const request = mayPublish ? requestOf({ spec, options: [] }) : undefined
   if (request !== undefined) return portsOfRequest(request.container)
   return spec.needs.ports.map(({ port, ip }) => {
     const [number, protocol = 'tcp'] = splitOnce(port, '/')

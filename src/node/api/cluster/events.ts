@@ -1,7 +1,11 @@
 /** Lists the events of the cluster, and streams new ones. */
 import * as Type from 'typebox'
 import { isMachineId, type Revision, revision } from '../../../base/ids.ts'
-import { eventMatcher, type EventMatcher } from '../../../core/records/event-filter.ts'
+import {
+  eventMatcher,
+  type EventMatcher,
+  unitsOfEvent,
+} from '../../../core/records/event-filter.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -164,7 +168,7 @@ export async function listEvents(
   // units that the token cannot access.
   const count = permissions.limits?.machines === undefined ? limit : eventsMax
   const found = await readEvents(timeSlicedReader(context), count, { ...(matches && { matches }) })
-  const events = await rowsOf(context, permissions, found.events)
+  const events = await rowsOf(context, permissions, found.events, matches)
   return { revision: found.revision, stale, events: events.slice(-limit) }
 }
 
@@ -182,7 +186,7 @@ async function matcherOf(
   const id = machine === undefined ? undefined : await findMachineId(context, permissions, machine)
   const matches = eventMatcher({ units: unit, machine: id, sinceMs: since })
   if (limits === undefined) return matches
-  return (event) => event.unit !== '' && allowsUnit(limits, event.unit) && matches(event)
+  return (event) => unitsOfEvent(event).some((name) => allowsUnit(limits, name)) && matches(event)
 }
 
 /**
@@ -216,11 +220,13 @@ async function rowsOf(
   context: ApiContext,
   permissions: Reader,
   events: readonly EventRecord[],
+  matches: EventMatcher = () => true,
 ): Promise<readonly PublicEvent[]> {
   const store = timeSlicedReader(context)
-  const rows = events.map(permissions.isAdministrator ? administratorEventRow : eventRow)
-  const readable = permissions.hasOnlyMonitorScope ? await publicRowsOf(store, rows) : rows
-  return readVisibleEvents(store, permissions, readable)
+  // An event must not match only by a unit that the caller may not see.
+  const visible = (await readVisibleEvents(store, permissions, events)).filter(matches)
+  const rows = visible.map(permissions.isAdministrator ? administratorEventRow : eventRow)
+  return permissions.hasOnlyMonitorScope ? publicRowsOf(store, rows) : rows
 }
 
 async function publicRowsOf(
@@ -270,7 +276,8 @@ async function* streamEvents(
         next = undefined
         position = result.value.revision
       }
-      const events = await rowsOf(context, permissions, result?.value.events.filter(matches) ?? [])
+      const found = result?.value.events.filter(matches) ?? []
+      const events = await rowsOf(context, permissions, found, matches)
       // Send the batch even if no event matches. Every incoming batch resets the keep-alive timer, so skipping empty
       // batches could leave the client without data for too long.
       yield batchText({ revision: position, events })

@@ -123,7 +123,7 @@ export class LiveCluster {
       this.#newestEvents = {
         at,
         rows: sorted
-          .map(({ value }) => ({ ...eventRow(value), project: value.project }))
+          .map(({ value }) => ({ ...eventRow(value), project: value.project, units: value.units }))
           .toReversed(),
       }
     }
@@ -193,5 +193,6 @@ export class LiveCluster {
 }
 
 export interface DashboardEvent extends PublicEvent {
+  readonly units: readonly string[] | undefined
   readonly project: string | undefined
 }

@@ -2,12 +2,11 @@
 import * as Type from 'typebox'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, type LabelChanges, labelNameMax, labelValueMax } from '../machines/labels.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { visibleTo } from '../../workloads/permissions.ts'
+import { readVisibleRecords } from '../../workloads/permissions.ts'
 import { bodyValidatorFor } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readJson } from './replies.ts'
@@ -42,7 +41,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       responses: { 200: machinePageSchema },
     },
     handler: async ({ query, caller }, reply) => {
-      const { visible } = visibleTo(permissionsOf(caller), await readCluster(context.store))
+      const { visible } = await readVisibleRecords(context, permissionsOf(caller), { prefixes: [] })
       const { machines } = visible
       const ready = [...machines.values()].filter(({ status }) => status === 'ready')
       return fleetJson(reply, pageOf('machines', ready, entityOf, query))

@@ -1,15 +1,15 @@
 /** `/fleet/v1/state`: the state of each unit on its machine, in systemd's terms. */
 import { systemdWordsOf } from '../../../base/units/run-text.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, selectionOfUnit } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { visibleTo } from '../../workloads/permissions.ts'
+import { readVisibleRecords } from '../../workloads/permissions.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName } from './replies.ts'
 import { type FleetUnitState, unitStatePageSchema, unitStateSchema } from './response-schemas.ts'
 
-export const stateRoutes = ({ store }: ApiContext): Route[] => [
+export const stateRoutes = (context: ApiContext): Route[] => [
   route({
     method: 'GET',
     url: '/state',
@@ -24,7 +24,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     handler: async ({ query, caller }, reply) => {
       const machine = firstValue(query.machineID)
       const unit = firstValue(query.unitName)
-      const { visible } = visibleTo(permissionsOf(caller), await readCluster(store))
+      const { visible } = await readVisibleRecords(context, permissionsOf(caller))
       const states = statesOf(visible).filter(
         (state) =>
           (machine === '' || state.machine === machine) && (unit === '' || state.unit === unit),
@@ -44,7 +44,11 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
-      const { visible } = visibleTo(permissionsOf(caller), await readCluster(store))
+      const { visible } = await readVisibleRecords(
+        context,
+        permissionsOf(caller),
+        selectionOfUnit(name),
+      )
       const state = statesOf(visible).find(({ unit }) => unit === name)
       if (state === undefined) throw new FleetError(404, 'unit state does not exist')
       return fleetJson(reply, entityOf(state))

@@ -14,11 +14,11 @@ import {
   unitHash,
 } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName, UnitOption } from '../../../core/units/types.ts'
-import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { selectionOfUnit } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { type Permissions, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type ApiRequest, type Route, route } from '../route.ts'
 import { type FleetCurrentState, fleetCurrentStateOf } from '../rows.ts'
 import {
@@ -69,8 +69,7 @@ const readRoutes = (context: ApiContext): Route[] => [
       responses: { 200: unitPageSchema },
     },
     handler: async ({ query, caller }, reply) => {
-      const all = await readClusterWithFiles(context)
-      const { visible: records } = visibleTo(permissionsOf(caller), all)
+      const { visible: records } = await readVisibleRecords(context, permissionsOf(caller))
       const schedule = fleetCurrentStateOf(records)
       // In this list, fleet shows a global unit as unscheduled and inactive. When a client requests a single
       // global unit, fleet omits the current state instead.
@@ -91,9 +90,10 @@ const readRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params, caller }, reply) => {
       const name = readUnitName(params)
-      const { visible: records } = visibleTo(
+      const { visible: records } = await readVisibleRecords(
+        context,
         permissionsOf(caller),
-        await readCluster(context.store),
+        selectionOfUnit(name),
       )
       const unit = records.units.get(name)
       if (unit === undefined) throw unitNotFound()

@@ -5,7 +5,7 @@ import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import { admissions } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { awaitsOperator, isApproved } from '../../../core/trust/admission.ts'
-import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
@@ -18,7 +18,7 @@ import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
 import { listUnregistered } from './unregistered.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { type Permissions, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -150,7 +150,7 @@ async function listMachines(
   permissions: Permissions,
 ): Promise<MachinesResponse> {
   const view = await readMemberView(context)
-  const { visible: records } = visibleTo(permissions, await readClusterWithFiles(context))
+  const { visible: records } = await readVisibleRecords(context, permissions)
   return {
     revision: records.revision,
     stale: stalenessOf(view),

@@ -30,7 +30,7 @@ import type { ApiContext } from '../context.ts'
 import type { ScheduleRow } from '../jobs/schedule-response-schemas.ts'
 import { readScheduleRow } from '../jobs/schedules.ts'
 import type { UnitRow } from '../response-schemas.ts'
-import { machineRows, stalenessOf, unitRows } from '../rows.ts'
+import { machineRows, stalenessOf, unitRowsYielding } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
 import { historyRow, readServiceRows } from '../services/rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -43,6 +43,8 @@ import type {
 } from './response-schemas.ts'
 import { coversMachine, coversVolume } from '../../../core/trust/token-limits.ts'
 import { readAvailability } from './availability.ts'
+import { groupYielding } from '../../../base/concurrency/parts.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 
 /** A waiting request reads the status again after this time, or after `pauseFactor` times the duration of a read. */
 const pollMs = 250
@@ -70,8 +72,12 @@ export async function listProjects(
   const prefix = isProjectName(onlyName ?? '') ? `${onlyName}-` : ''
   const omitted = isBrief ? services.get(onlyName)?.filter(isLarge) : undefined
   const except = omitted?.map(({ name }) => name.slice(0, name.indexOf('@') + 1))
-  const records = await readClusterWithFiles(context, 'local', { prefix, except })
-  const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
+  const records = await readClusterWithFiles(context, 'local', { prefixes: [prefix], except })
+  const slices = new TimeSlices(context.clock)
+  const unitRows = await slices.runToEnd(unitRowsYielding(records))
+  const rowsByService = await slices.runToEnd(
+    groupYielding(unitRows, ({ name }) => serviceOf(name)),
+  )
   const rows: ProjectRow[] = []
   for (const { value } of all) {
     if ((onlyName ?? value.name) === value.name)
@@ -293,7 +299,8 @@ export async function readInputs(
     // The client asks again for a blob that is not listed, and then gets the error.
     if ((await context.blobs?.exists(digest).catch(() => false)) === true) blobs.push(digest)
   }
-  const records = await readClusterWithFiles(context)
+  // A limited caller learns nothing about other units.
+  const records = await readClusterWithFiles(context, 'local', limits ? { prefixes: [] } : {})
   const others = [...records.units.values()].filter((unit) => {
     const service = records.services.get(serviceOf(unit.name))
     return service?.kind === 'counted' && service.project !== name && service.desired !== 'removed'

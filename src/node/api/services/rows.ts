@@ -1,17 +1,18 @@
 /** Turns the records of services into the rows of responses. */
 import type { Revision } from '../../../base/ids.ts'
 import { services, serviceStatuses } from '../../../core/records/keyspace.ts'
-import type { Stored } from '../../../core/records/record.ts'
+import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type {
   HistoryEntry,
   Outcome,
   Service,
   ServiceStatus,
 } from '../../../core/records/schemas/service.ts'
-import { listRecords } from '../../cluster-state/follow.ts'
+import { listRecords, listByPrefixes } from '../../cluster-state/follow.ts'
 import type { RecordReader } from '../../cluster-state/record-access.ts'
 import type { HistoryRow, ServiceRow } from './response-schemas.ts'
 import type { VisibleRecords } from '../../workloads/permissions.ts'
+import { withoutInstance } from '../../../base/text/prefixes.ts'
 
 const noUnits = { wanted: 0, updated: 0, ready: 0 }
 
@@ -62,16 +63,16 @@ export const visibleServiceRows = (
 export async function readServiceRows(
   store: RecordReader,
   revision?: Revision,
+  unitPrefixes: readonly string[] = [''],
 ): Promise<readonly ServiceRow[]> {
   const at = revision ?? (await store.range({ key: services.prefix }, 'local')).revision
-  const records = new Map(
-    (await listRecords(store, services, 'local', { at })).map((each) => [each.value.name, each]),
-  )
+  const read = <T>(kind: RecordKind<T, readonly string[]>) =>
+    listByPrefixes(unitPrefixes.map(withoutInstance), (prefix) =>
+      listRecords(store, kind, 'local', { at, prefix }),
+    )
+  const records = new Map((await read<Service>(services)).map((each) => [each.value.name, each]))
   const statuses = new Map(
-    (await listRecords(store, serviceStatuses, 'local', { at })).map(({ value }) => [
-      value.service,
-      value,
-    ]),
+    (await read<ServiceStatus>(serviceStatuses)).map(({ value }) => [value.service, value]),
   )
   const counted = records
     .values()

@@ -9,8 +9,13 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
-import { boolean } from '../fields.ts'
-import { hasAccess, type Permissions, readUnitVisibility } from '../../workloads/permissions.ts'
+import { boolean, unitPrefixes } from '../fields.ts'
+import {
+  hasAccess,
+  type Permissions,
+  readUnitVisibility,
+  selectionFor,
+} from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -25,18 +30,15 @@ import {
   servicesResponseSchema,
   type UnitRevisionsResponse,
   unitRevisionsResponseSchema,
+  type ServicesResponse,
 } from './response-schemas.ts'
 import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
 import { historyRow, publicServiceRow, readServiceRows, visibleServiceRows } from './rows.ts'
 import { namesRoute } from './names.ts'
-import { readServiceUnits } from './units.ts'
+import { withUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { JangadaError } from '../../../base/errors.ts'
-
-const unitPrefix = Type.String({
-  pattern: '^[\\w.-]{0,256}$',
-  description: 'The node may leave out the units whose names do not begin with this text.',
-})
+import { replyWithRows } from '../long-json.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
@@ -49,22 +51,27 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists services with their status',
       querystring: Type.Object({
         project: Type.Optional(Type.String({ description: 'Only the services of this project.' })),
-        units: Type.Optional(boolean('Also list the units of each service. This reads all units.')),
-        prefix: Type.Optional(unitPrefix),
+        units: Type.Optional(boolean('Also list the units of each service.')),
+        prefix: Type.Optional(unitPrefixes),
         brief: Type.Optional(
           boolean('In a large cluster, list only a few units of each revision.'),
         ),
       }),
       responses: { 200: servicesResponseSchema },
     },
-    handler: async ({ query: { project, units, ...selection }, caller }) => {
+    handler: async ({ query: { project, units, prefix, brief }, caller }, reply) => {
+      const permissions = permissionsOf(caller)
       const view = await readMemberView(context)
-      const all = await readServiceRows(timeSlicedReader(context))
+      const { prefixes } = selectionFor(permissions, { prefixes: prefix })
+      const all = await readServiceRows(timeSlicedReader(context), undefined, prefixes)
       const rows = all.filter((row) => (project ?? row.project) === row.project)
-      const visible = await visibleRows(context, permissionsOf(caller), rows)
-      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller), selection))
-      const services = unitsOf ? visible.map((row) => ({ ...row, ...unitsOf(row.name) })) : visible
-      return { revision: view.revision, stale: stalenessOf(view), services }
+      const visible = await visibleRows(context, permissions, rows)
+      const services: ServicesResponse['services'] = units
+        ? await withUnits(context, permissions, visible, { brief, prefixes: prefix })
+        : visible
+      const body = { revision: view.revision, stale: stalenessOf(view), services }
+      const count = services.reduce((sum, each) => sum + 1 + (each.units?.length ?? 0), 0)
+      return replyWithRows(context.clock, reply, body, count)
     },
   }),
   route({
@@ -148,10 +155,11 @@ const pullRoute = (context: ApiContext): Route =>
   })
 
 async function visibleRows(
-  { store }: StoreContext,
+  context: StoreContext,
   permissions: Permissions,
   rows: readonly ServiceRow[],
 ): Promise<ServiceRow[]> {
+  const store = timeSlicedReader(context)
   const names = rows.flatMap(({ name, waitsFor, lastRestart }) => [
     name,
     waitsFor?.unit ?? name,

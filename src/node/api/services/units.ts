@@ -1,6 +1,6 @@
 /** Lists the units of services, each with its revision in the history and the addresses at which it answers. */
 import { memoize } from '../../../base/collections/memoize.ts'
-import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { forEachYielding, sortYielding } from '../../../base/concurrency/parts.ts'
 import { portKey } from '../../../base/network/overlay.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
 import { byInstance, pointerOn, serviceOf } from '../../../base/units/services.ts'
@@ -10,14 +10,20 @@ import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { Service } from '../../../core/records/schemas/service.ts'
 import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import type { Selection } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type StoreContext, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import {
+  type Permissions,
+  readUnitVisibility,
+  readVisibleRecords,
+  selectionFor,
+  unitNamesIn,
+} from '../../workloads/permissions.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import { monitorUnitRow, unitRowsYielding } from '../rows.ts'
-import type { ServiceUnit } from './response-schemas.ts'
+import type { ServiceRow, ServicesResponse, ServiceUnit } from './response-schemas.ts'
 import { urlOfHost } from '../../../base/network/proxy.ts'
 import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
 import { proxySettingsOf } from '../../../core/records/settings.ts'
@@ -51,19 +57,24 @@ async function readOmitted(context: StoreContext) {
   return omitted
 }
 
-/** Returns a function that lists the units of a service that the caller may see. */
-export async function readServiceUnits(
+/** Adds to each service the units that the caller may see. */
+export async function withUnits(
   context: StoreContext,
   permissions: Permissions,
-  { brief = false, prefix = '' }: { readonly brief?: boolean; readonly prefix?: string },
-): Promise<(service: string) => { units: readonly ServiceUnit[]; hasMoreUnits?: true }> {
+  services: readonly ServiceRow[],
+  { brief, prefixes }: Pick<Selection, 'prefixes'> & { readonly brief: boolean | undefined },
+): Promise<ServicesResponse['services']> {
   // A limited token might see none of the samples.
   const omitted = brief && !permissions.limits ? await readOmitted(context) : undefined
   const only = omitted && ((unit: string) => !omitted.units.has(unit))
-  // The redaction for a limited token needs the records of all units that a message may name.
-  const selection = permissions.limits ? {} : { prefix, only }
-  const records = await readClusterWithFiles(context, 'local', selection)
-  const { visible, redactOthers } = visibleTo(permissions, records)
+  const selection = selectionFor(permissions, { prefixes, only })
+  const records = await readVisibleRecords(context, permissions, selection)
+  const { visible } = records
+  const slices = new TimeSlices(context.clock)
+  const rows = await slices.runToEnd(unitRowsYielding(visible))
+  // A message may name one of the caller's units that `prefixes` has left out.
+  const { redactOthers } =
+    prefixes && permissions.limits ? await readNamedUnits(context, permissions, rows) : records
   const allProjects = await listRecords(context.store, projects, 'local')
   const byName = new Map(allProjects.map(({ value }) => [value.name, value]))
   const byService = new Map<string, ServiceUnit[]>()
@@ -90,12 +101,21 @@ export async function readServiceUnits(
     })
     byService.set(service, units)
   }
-  const slices = new TimeSlices(context.clock)
-  await slices.runToEnd(forEachYielding(await slices.runToEnd(unitRowsYielding(visible)), add))
-  return (service) => ({
-    units: (byService.get(service) ?? []).toSorted((a, b) => byInstance(a.name, b.name)),
-    ...(omitted?.services.has(service) && { hasMoreUnits: true }),
-  })
+  await slices.runToEnd(forEachYielding(rows, add))
+  const listed: ServicesResponse['services'][number][] = []
+  for (const row of services) {
+    const sorting = sortYielding(byService.get(row.name) ?? [], (a, b) =>
+      byInstance(a.name, b.name),
+    )
+    const units = await slices.runToEnd(sorting)
+    listed.push({ ...row, units, ...(omitted?.services.has(row.name) && { hasMoreUnits: true }) })
+  }
+  return listed
+}
+
+function readNamedUnits(context: StoreContext, permissions: Permissions, rows: readonly UnitRow[]) {
+  const names = rows.flatMap(({ message }) => unitNamesIn(message))
+  return readUnitVisibility(timeSlicedReader(context), permissions, names)
 }
 
 /** By service and revision id: the number of the newest entry of the project that has this file. */

@@ -16,12 +16,13 @@ import {
   route,
   redactingPermissionsOf,
 } from '../route.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { type Permissions, selectionFor, visibleToYielding } from '../../workloads/permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
 import { visibleServiceRows } from '../services/rows.ts'
 import { boolean, redactQuery } from '../fields.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 
 const json = 'application/json; charset=utf-8'
 const noStore = { 'cache-control': 'no-store' }
@@ -30,8 +31,15 @@ const open = { method: 'GET', access: 'open', listeners: everyListener } as cons
 
 export function publicRoutes(context: ApiContext): Route[] {
   const source = new StatusSource(context)
-  const briefSource = new StatusSource(context, { isBrief: true })
+  const briefSource = new StatusSource(context, 'brief')
   const statusText = new StatusText(context)
+  const sourceFor = (permissions: Permissions, isBrief = false): StatusSource => {
+    if (permissions.limits === undefined) return isBrief ? briefSource : source
+    // The records of the units decide what a limited token sees, so its status is never brief.
+    const selection = selectionFor(permissions)
+    const readsAll = selection.prefixes?.includes('') ?? true
+    return readsAll ? source : new StatusSource(context, selection)
+  }
   return [
     ...monitoringRoutes(context),
     route({
@@ -61,13 +69,8 @@ export function publicRoutes(context: ApiContext): Route[] {
       handler: async (request, reply) => {
         reply.type(json)
         const permissions = redactingPermissionsOf(request)
-        // The records of the units decide what a limited token sees.
-        const isBrief = request.query.brief === true && permissions.limits === undefined
-        return renderStatusFor(
-          statusText,
-          permissions,
-          await (isBrief ? briefSource : source).read(),
-        )
+        const snapshot = await sourceFor(permissions, request.query.brief).read()
+        return renderStatusFor(context, statusText, permissions, snapshot)
       },
     }),
     ...bootFileRoutes(context),
@@ -152,14 +155,17 @@ async function answerStatus(
 }
 
 /** The status as the caller of a request may see it. */
-function renderStatusFor(
+async function renderStatusFor(
+  { clock }: ApiContext,
   text: StatusText,
   permissions: Permissions,
   snapshot: StatusSnapshot,
 ): Promise<Uint8Array> {
   const audience = permissions.hasOnlyMonitorScope ? 'monitors' : 'readers'
   if (permissions.limits === undefined) return text.json(snapshot, audience)
-  const visibility = visibleTo(permissions, snapshot.records)
+  const visibility = await new TimeSlices(clock).runToEnd(
+    visibleToYielding(permissions, snapshot.records),
+  )
   const filtered = {
     ...snapshot,
     records: visibility.visible,

@@ -3,8 +3,8 @@
  * are rendered once for each revision, in time slices, and all requests share the result. The rest is short and
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
-import { utf8 } from '../../../base/encoding/bytes.ts'
-import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { utf8, concat } from '../../../base/encoding/bytes.ts'
+import { mapYielding } from '../../../base/concurrency/parts.ts'
 import { runningImages } from '../../../base/machines/image-manifest.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
@@ -13,14 +13,16 @@ import type { ApiContext } from '../context.ts'
 import { BootsSource } from '../machines/boots.ts'
 import { addressRows } from '../network/address-rows.ts'
 import {
-  machineRows,
   memberRows,
   publicEventRow,
   publicUnitRow,
   unitRowsYielding,
+  eventRow,
+  machineRowsYielding,
 } from '../rows.ts'
 import { publicServiceRow } from '../services/rows.ts'
 import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
+import { jsonChunksYielding } from '../long-json.ts'
 
 /**
  * `monitors` are callers with only the scope `monitor`, and `readers` have at least the scope `read`. Only readers see
@@ -28,15 +30,18 @@ import { countRows, statusHead, type StatusSnapshot, storeStatus } from './statu
  */
 export type Audience = 'public' | 'monitors' | 'readers'
 
+/** A JSON object, in chunks of UTF-8. */
+type Lists = readonly Uint8Array[]
+
 interface SentStatus {
   readonly head: string
-  readonly lists: string
+  readonly lists: Lists
   readonly bytes: Uint8Array
 }
 
 export class StatusText {
   readonly #context: ApiContext
-  readonly #lists: Readonly<Record<Audience, WeakMap<ClusterRecords, Promise<string>>>> = {
+  readonly #lists: Readonly<Record<Audience, WeakMap<ClusterRecords, Promise<Lists>>>> = {
     public: new WeakMap(),
     monitors: new WeakMap(),
     readers: new WeakMap(),
@@ -57,7 +62,7 @@ export class StatusText {
     const head = this.#headOf(snapshot, audience, boots)
     const lastSent = this.#sent.get(audience)
     if (lastSent?.head === head && lastSent.lists === lists) return lastSent.bytes
-    const bytes = utf8(`{${head},${lists}}`)
+    const bytes = joinStatus(head, lists)
     this.#sent.set(audience, { head, lists, bytes })
     return bytes
   }
@@ -66,7 +71,7 @@ export class StatusText {
   async filteredJson(snapshot: StatusSnapshot, audience: Audience): Promise<Uint8Array> {
     const slices = new TimeSlices(this.#context.clock)
     const lists = await slices.runToEnd(listsYielding(snapshot, audience))
-    return utf8(`{${this.#headOf(snapshot, audience, '[]')},${lists}}`)
+    return joinStatus(this.#headOf(snapshot, audience, '[]'), lists)
   }
 
   #headOf(snapshot: StatusSnapshot, audience: Audience, boots: string): string {
@@ -86,7 +91,7 @@ export class StatusText {
     return text
   }
 
-  #listsOf(snapshot: StatusSnapshot, audience: Audience): Promise<string> {
+  #listsOf(snapshot: StatusSnapshot, audience: Audience): Promise<Lists> {
     const cached = this.#lists[audience].get(snapshot.records)
     if (cached !== undefined) return cached
     const slices = new TimeSlices(this.#context.clock)
@@ -100,36 +105,29 @@ export class StatusText {
 const showsCounts = ({ setting }: StatusSnapshot, audience: Audience): boolean =>
   audience === 'public' && setting === 'counts'
 
-/** The part of the status that depends only on the records, as the fields of a JSON object. */
-function* listsYielding(
-  snapshot: StatusSnapshot,
-  audience: Audience,
-): Generator<undefined, string> {
-  const { records, events } = snapshot
+/** The part of the status that depends only on the records. */
+function* listsYielding(snapshot: StatusSnapshot, audience: Audience): Generator<undefined, Lists> {
+  const { records, services } = snapshot
   const rows = yield* unitRowsYielding(records)
   if (showsCounts(snapshot, audience))
-    return jsonWithoutBraces({ counts: countRows(records, rows) })
+    return yield* jsonChunksYielding({ counts: countRows(records, rows) })
   const shouldRedactMessages = audience !== 'readers'
-  const units: string[] = []
-  yield* forEachYielding(rows, (row) => {
-    units.push(JSON.stringify(shouldRedactMessages ? publicUnitRow(row) : row))
-  })
-  const services: string[] = []
-  yield* forEachYielding(snapshot.services, (row) => {
-    services.push(JSON.stringify(shouldRedactMessages ? publicServiceRow(row) : row))
-  })
-  const machines = machineRows(records, snapshot.placed)
-  yield undefined
-  const otherFields = jsonWithoutBraces({
-    machines,
+  const events = snapshot.events.map(eventRow)
+  return yield* jsonChunksYielding({
+    services: shouldRedactMessages ? yield* mapYielding(services, publicServiceRow) : services,
+    units: shouldRedactMessages ? yield* mapYielding(rows, publicUnitRow) : rows,
+    machines: yield* machineRowsYielding(records, snapshot.placed),
     systemImages: shouldRedactMessages ? [] : runningImages(records.machines.values()),
     addresses: addressRows(snapshot.addresses, records.machines),
     events: shouldRedactMessages
       ? events.map((each) => publicEventRow(each, records.machines))
       : events,
   })
-  return `"services":[${services.join(',')}],"units":[${units.join(',')}],${otherFields}`
 }
+
+/** Puts the fields in `head` after the opening brace of the lists. */
+const joinStatus = (head: string, [first = new Uint8Array(), ...rest]: Lists): Uint8Array =>
+  concat([utf8(`{${head},`), first.subarray(1), ...rest])
 
 /** Serializes `value` as JSON and strips the outer braces. `value` must have at least one field. */
 const jsonWithoutBraces = (value: object): string => JSON.stringify(value).slice(1, -1)

@@ -8,16 +8,21 @@ import { revision } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import { floatingAddresses, jobs, placements } from '../../../core/records/keyspace.ts'
+import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { FloatingAddressRecord } from '../../../core/records/schemas/floating-address.ts'
-import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import {
+  type ClusterRecords,
+  readClusterWithFiles,
+  type Selection,
+} from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import { lastPartOf, listAll, listRecords } from '../../cluster-state/follow.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
-import type { PublicEvent, UnitRow } from '../response-schemas.ts'
+import type { UnitRow } from '../response-schemas.ts'
 import type { StatusCounts, StatusHead, StoreStatus } from './response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { eventRow, stalenessOf } from '../rows.ts'
+import { stalenessOf } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
 import { readServiceRows } from '../services/rows.ts'
 
@@ -30,7 +35,7 @@ interface CachedStatus {
   readonly placed: readonly { readonly key: string }[] | undefined
   readonly services: readonly ServiceRow[]
   readonly addresses: readonly FloatingAddressRecord[]
-  readonly events: readonly PublicEvent[]
+  readonly events: readonly EventRecord[]
   readonly view: MemberView
   /** When this state was last known to be current, on the monotonic clock. */
   readonly atMs: number
@@ -43,14 +48,14 @@ export interface StatusSnapshot extends Omit<CachedStatus, 'atMs'> {
 
 export class StatusSource {
   readonly #context: ApiContext
-  readonly #isBrief: boolean
+  readonly #scope: Selection | 'brief'
   #cached: CachedStatus | undefined
   /** The read in progress. Requests that arrive in the meantime share it. */
   #reading: Promise<CachedStatus> | undefined
 
   /** A brief status has no units except the instances of jobs. */
-  constructor(context: ApiContext, { isBrief = false } = {}) {
-    this.#isBrief = isBrief
+  constructor(context: ApiContext, scope: Selection | 'brief' = {}) {
+    this.#scope = scope
     this.#context = context
   }
 
@@ -80,16 +85,20 @@ export class StatusSource {
     const store = timeSlicedReader(this.#context)
     const { items } = await listAll(store, jobs.range, 'local', { keysOnly: true })
     const jobNames = new Set(items.map(({ key }) => lastPartOf(key)))
-    const only = this.#isBrief ? (unit: string) => jobNames.has(jobNameOf(unit) ?? '') : undefined
-    const records = await readClusterWithFiles(this.#context, 'local', { only })
+    const scope = this.#scope
+    const isJobInstance = (unit: string): boolean => jobNames.has(jobNameOf(unit) ?? '')
+    const selection: Selection = scope === 'brief' ? { only: isJobInstance } : scope
+    const records = await readClusterWithFiles(this.#context, 'local', selection)
     const at = records.revision
     const placed =
-      only && (await listAll(store, placements.range, 'local', { at, keysOnly: true })).items
-    const { events } = await readEvents(this.#context.store, eventsInStatus, { at })
-    const services = await readServiceRows(store, at)
+      scope === 'brief'
+        ? (await listAll(store, placements.range, 'local', { at, keysOnly: true })).items
+        : undefined
+    const { events } = await readEvents(store, eventsInStatus, { at })
+    const services = await readServiceRows(store, at, selection.prefixes)
     const stored = await listRecords(store, floatingAddresses, 'local', { at })
     const addresses = stored.map(({ value }) => value)
-    return { records, placed, services, addresses, events: events.map(eventRow), view, atMs }
+    return { records, placed, services, addresses, events, view, atMs }
   }
 
   #toSnapshot(status: CachedStatus): StatusSnapshot {

@@ -11,12 +11,12 @@ import { checkExecCommand, checkExecSize, listWaitMs } from '../../agent/exec/ex
 import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, selectionOfUnit } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 import { ExecEvents } from './exec-events.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { resumeStream } from './resume-stream.ts'
-import { requireAccess, requireMayExec, visibleTo } from '../../workloads/permissions.ts'
+import { requireAccess, requireMayExec, readVisibleRecords } from '../../workloads/permissions.ts'
 import {
   permissionsOf,
   type ApiReply,
@@ -83,7 +83,11 @@ async function runInContainer(
   if (upload === undefined) throw badRequest('the body must be frames, as application/octet-stream')
   const permissions = permissionsOf(caller)
   requireAccess(permissions, params.name)
-  const { visible: records } = visibleTo(permissions, await readCluster(context.store))
+  const { visible: records } = await readVisibleRecords(
+    context,
+    permissions,
+    selectionOfUnit(params.name),
+  )
   const record = requireUnit(records, params.name)
   requireMayExec(permissions, record)
   const unit = record.name

@@ -16,8 +16,9 @@ import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import {
   type ClusterRecords,
-  readClusterWithFiles,
   snapshotOf,
+  type Selection,
+  selectionOfUnit,
 } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { Explanation } from '../../leader/placement/explanation.ts'
@@ -35,11 +36,18 @@ import type { ApiContext } from '../context.ts'
 import {
   requireAccess,
   type Permissions,
-  visibleTo,
   type VisibleRecords,
+  readVisibleRecords,
+  selectionFor,
 } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
+import {
+  monitorUnitRow,
+  fleetCurrentStateOf,
+  stalenessOf,
+  unitRows,
+  unitRowsYielding,
+} from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { templateCannotRunError, unknownUnitError } from '../../workloads/units/decisions.ts'
 import { withVerdicts } from './verdicts.ts'
@@ -48,6 +56,10 @@ import { withComposeKeys } from '../../../base/units/shown-names.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { generation } from '../../../base/ids.ts'
 import { engineNameOf } from '../../../core/reconcile/labels.ts'
+import { groupYielding, mapYielding } from '../../../base/concurrency/parts.ts'
+import { unitPrefixes } from '../fields.ts'
+import { replyWithRows } from '../long-json.ts'
+import { withoutInstance } from '../../../base/text/prefixes.ts'
 
 const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 
@@ -68,15 +80,19 @@ const listRoute = (context: ApiContext): Route =>
       }),
       responses: { 200: unitsResponseSchema },
     },
-    handler: async ({ caller, query }) => {
+    handler: async ({ caller, query }, reply) => {
       const permissions = permissionsOf(caller)
-      const { records, listing } = await readVisible(context, permissions)
-      const rows = unitRows(records.visible)
-      const units = query.verdicts ? await withVerdicts(context, records, rows) : rows
-      return {
-        ...listing,
-        units: permissions.hasOnlyMonitorScope ? units.map(monitorUnitRow) : units,
-      }
+      const own = selectionFor(permissions)
+      // A verdict depends on the other units of the service too.
+      const selection = query.verdicts ? { prefixes: own.prefixes?.map(withoutInstance) } : own
+      const { records, listing } = await readVisible(context, permissions, selection)
+      const slices = new TimeSlices(context.clock)
+      const rows = await slices.runToEnd(unitRowsYielding(records.visible))
+      const judged = query.verdicts ? await withVerdicts(context, records, rows) : rows
+      const units = permissions.hasOnlyMonitorScope
+        ? await slices.runToEnd(mapYielding(judged, monitorUnitRow))
+        : judged
+      return replyWithRows(context.clock, reply, { ...listing, units }, units.length)
     },
   })
 
@@ -88,11 +104,16 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listUnitFiles',
       summary: 'Lists unit files',
+      querystring: Type.Object({ prefix: Type.Optional(unitPrefixes) }),
       responses: { 200: unitFilesResponseSchema },
     },
-    handler: async ({ caller }) => {
-      const { records, listing } = await readVisible(context, permissionsOf(caller))
-      return { ...listing, unitFiles: unitFileRows(records.visible) }
+    handler: async ({ caller, query }, reply) => {
+      const permissions = permissionsOf(caller)
+      const selection = selectionFor(permissions, { prefixes: query.prefix })
+      const { records, listing } = await readVisible(context, permissions, selection)
+      const slices = new TimeSlices(context.clock)
+      const unitFiles = await slices.runToEnd(unitFileRowsYielding(records.visible))
+      return replyWithRows(context.clock, reply, { ...listing, unitFiles }, unitFiles.length)
     },
   }),
   route({
@@ -104,7 +125,9 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       responses: { 200: unitResponseSchema },
     },
     handler: async ({ params: { name }, caller }) => {
-      const { records, listing } = await readVisible(context, permissionsOf(caller), name)
+      const permissions = permissionsOf(caller)
+      requireAccess(permissions, name)
+      const { records, listing } = await readVisible(context, permissions, selectionOfUnit(name))
       return unitResponse(records.visible, listing, name)
     },
   }),
@@ -134,7 +157,8 @@ export async function explainUnit(
     (await context.askScheduler(name).catch((error: unknown) => {
       if (!isJangadaError(error)) throw error
     }))
-  const { records, listing } = await readVisible(context, permissions, known ? name : undefined)
+  const selection = known ? selectionOfUnit(name) : {}
+  const { records, listing } = await readVisible(context, permissions, selection)
   const record = requireUnit(records.visible, name)
   if (isTemplate(name)) throw templateCannotRunError(name)
   return whyResponse(
@@ -145,20 +169,14 @@ export async function explainUnit(
   )
 }
 
-/** Reads the records that the permissions cover, of all units or of one. Rejects like `requireAccess` for that unit. */
 async function readVisible(
   context: ApiContext,
   permissions: Permissions,
-  unit = '',
+  selection: Selection,
 ): Promise<{ readonly records: VisibleRecords; readonly listing: Listing }> {
-  if (unit !== '') requireAccess(permissions, unit)
   const view = await readMemberView(context)
-  const only = unit === '' ? undefined : (name: string) => name === unit
-  const all = await readClusterWithFiles(context, 'local', { only })
-  return {
-    records: visibleTo(permissions, all),
-    listing: { revision: all.revision, stale: stalenessOf(view) },
-  }
+  const records = await readVisibleRecords(context, permissions, selection)
+  return { records, listing: { revision: records.all.revision, stale: stalenessOf(view) } }
 }
 
 /** Throws JGD_UNIT_UNKNOWN. */
@@ -201,10 +219,10 @@ function containerOf(state: UnitStateRecord | undefined): { readonly container?:
   return { container: engineNameOf(state.unit, generation(state.generation)) }
 }
 
-function unitFileRows(records: ClusterRecords): UnitFileRow[] {
-  const rows = Map.groupBy(unitRows(records), ({ name }) => name)
+function* unitFileRowsYielding(records: ClusterRecords): Generator<undefined, UnitFileRow[]> {
+  const rows = yield* groupYielding(yield* unitRowsYielding(records), ({ name }) => name)
   const currentStateOf = fleetCurrentStateOf(records)
-  return [...records.units.values()].map((unit) => {
+  return yield* mapYielding(records.units.values(), (unit): UnitFileRow => {
     const { name, hash, desired } = unit
     const states = rows.get(name) ?? []
     const placed = states.filter(({ machine }) => machine !== null)

@@ -4,7 +4,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { noNeeds } from '../../../base/units/resources.ts'
 import { type UnitUsage, usageCall } from '../../agent/status/usage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
@@ -13,7 +13,7 @@ import {
   usageResponseSchema,
   type UsageRow,
 } from '../operation-response-schemas.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { type Permissions, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -46,8 +46,7 @@ async function readUsage(
   requestedMachine: string | undefined,
 ): Promise<UsageResponse> {
   const view = await readMemberView(context)
-  const all = await readClusterWithFiles(context)
-  const { visible: records, isVisible } = visibleTo(permissions, all)
+  const { visible: records, isVisible } = await readVisibleRecords(context, permissions)
   const targets =
     requestedMachine === undefined
       ? [...records.machines.values()].filter(({ status }) => status === 'ready')

@@ -12,6 +12,8 @@ import { type StoreContext, timeSlicedReader } from '../../cluster-state/record-
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { VisibleRecords } from '../../workloads/permissions.ts'
 import type { UnitRow } from '../response-schemas.ts'
+import { filterYielding, groupYielding, mapYielding } from '../../../base/concurrency/parts.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 
 interface Pause {
   readonly text: string
@@ -32,16 +34,23 @@ export async function withVerdicts(
   const statuses = await listRecords(store, keyspace.serviceStatuses, 'local', { at })
   const pauses = new Map(statuses.map((each) => [each.value.service, pauseOf(records, each)]))
   const hasPause = pauses.values().some((pause) => pause !== undefined)
-  const stored = hasPause ? await listRecords(store, keyspace.units, 'local', { at }) : []
+  const only = (name: string) => units.has(name) && pauses.get(serviceOf(name)) !== undefined
+  const stored = hasPause ? await listRecords(store, keyspace.units, 'local', { at, only }) : []
   const changedAt = new Map(stored.map(({ value, modRevision }) => [value.name, modRevision]))
+  const slices = new TimeSlices(context.clock)
+  const undecided = await slices.runToEnd(
+    filterYielding(units.values(), (unit) =>
+      mayBeRolledBack(services.get(serviceOf(unit.name)), unit),
+    ),
+  )
   const watched = new Set(
-    [...units.values()]
-      .filter((unit) => mayBeRolledBack(services.get(serviceOf(unit.name)), unit))
+    undecided
       .map(({ name }) => serviceOf(name))
       // A refused rollback pauses the update.
       .filter((service) => pauses.get(service)?.isInTurn !== true),
   )
-  return [...Map.groupBy(rows, ({ name }) => name)].flatMap(([name, own]) => {
+  const byUnit = await slices.runToEnd(groupYielding(rows, ({ name }) => name))
+  const judging = mapYielding(byUnit, ([name, own]): UnitRow[] => {
     const unit = units.get(name)
     const service = services.get(serviceOf(name))
     if (unit === undefined) return own
@@ -66,6 +75,7 @@ export async function withVerdicts(
       return { ...row, verdict: { ...verdict, ...(undone && { undone }) } }
     })
   })
+  return (await slices.runToEnd(judging)).flat()
 }
 
 const isInTurnOn = ({ turn }: UnitRecord, machine = ''): boolean =>

@@ -20,7 +20,7 @@ import { type VolumeRow, type VolumesResponse, volumesResponseSchema } from '../
 import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { type Permissions, visibleTo, selectionFor } from '../../workloads/permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
@@ -54,7 +54,7 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ caller }): Promise<VolumesResponse> => {
       const view = await readMemberView(context)
-      const all = await readClusterWithFiles(context)
+      const all = await readClusterWithFiles(context, 'local', selectionFor(permissionsOf(caller)))
       const { rows, stores } = await readRows(context, all, permissionsOf(caller))
       rows.sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
       return { revision: all.revision, stale: stalenessOf(view), volumes: rows, stores }

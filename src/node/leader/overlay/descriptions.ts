@@ -9,26 +9,22 @@ import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { DescriptionRecord } from '../../../core/records/schemas/overlay.ts'
 import { containerFor } from '../../../core/units/container.ts'
 import { defaultHostnameOf } from '../../../core/units/default-hostname.ts'
-import { InstanceParser } from '../../../core/units/instances.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { isAlias } from '../../../core/units/sections/overlay.ts'
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { unitFileOf, containerUnitOf } from '../../cluster-state/unit-files.ts'
 
 /** A container is not listed if its labels, as JSON, exceed this length. */
 const labelCharactersMax = 32_768
-
-const parser = new InstanceParser()
 
 type Machine = Pick<MachineRecord, 'id' | 'name' | 'address'>
 
 /** The container is undefined if the unit file needs an environment file from the unit's machine. */
 function readContainer({ name, file }: Pick<UnitRecord, 'name' | 'file'>, machine: Machine) {
-  const parsed = parser.parse(name, file)
-  const spec = parsed.ok && parsed.spec.runsAs === 'container' ? parsed.spec : undefined
+  const spec = containerUnitOf(name, file)
   const facts = {
     machineId: machineId(machine.id),
     hostname: machine.name,

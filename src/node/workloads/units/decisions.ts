@@ -37,7 +37,7 @@ import type {
 } from '../../../core/units/types.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
-import { putEvent } from '../../cluster-state/events.ts'
+import { putEvent, putUnitEvent } from '../../cluster-state/events.ts'
 import {
   type Decision,
   readLocalRecord,
@@ -366,7 +366,6 @@ export async function decideNew(
     : { ...withHold(moved), ...(turn && { turn }) }
   const isKept = older.includes(pointer.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
-  const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
   const { restores, instances } = source
   const entry = { version: checked.version, rules, restores, instances }
   return {
@@ -383,7 +382,7 @@ export async function decideNew(
       units.put(record, name),
       ...(kind === 'instance' ? [] : [await putEntry(context, permissions, name, service, entry)]),
       ...(waits ? [] : [forgetCrashes(name)]),
-      putEvent(context, { kind: `unit.${verb}`, severity: 'info', message, unit: name }),
+      putUnitEvent(context, `unit.${verb}`, name, `${verb}${stateAfterSubmit[desired]}`),
     ],
   }
 }
@@ -562,14 +561,13 @@ export async function decideDesired(
     return { value: toResponse(record, kind), compare, then: [...update, ...crashDeletion] }
   }
   if (!(await areHostUnitsOn(context))) refuseInactiveHostUnit(found.value)
-  const message = `${name} was ${describeChange(found.value.desired, desired)}`
   return {
     value: toResponse(record, kind),
     compare,
     then: [
       units.put(withHold(record), name),
       ...crashDeletion,
-      putEvent(context, { kind: `unit.${desired}`, severity: 'info', message, unit: name }),
+      putUnitEvent(context, `unit.${desired}`, name, describeChange(found.value.desired, desired)),
     ],
   }
 }

@@ -17,7 +17,6 @@ import {
   type Interruption,
   interruptionOf,
 } from '../../../core/rollout/interruptions.ts'
-import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import { parseOptions } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -26,7 +25,7 @@ import {
   readClusterWithFiles,
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
-import { movesInTurn, unitFileOf } from '../../cluster-state/unit-files.ts'
+import { movesInTurn, unitFileOf, containerUnitOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../cluster-state/record-access.ts'
 import { type Permissions, visibleTo } from '../permissions.ts'
 import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
@@ -169,8 +168,8 @@ async function planUpdate(
 /** The name of a network that must be recreated when the unit's file replaces `oldFile`. */
 function changedNetwork({ name, file }: UnitRecord, oldFile: string): string | undefined {
   const networksOf = (text: string) => {
-    const parsed = parseContainerUnit(name, text)
-    return parsed.ok ? createdNetworks(parsed.spec) : []
+    const spec = containerUnitOf(name, text)
+    return spec === undefined ? [] : createdNetworks(spec)
   }
   const wanted = networksOf(file).filter(({ acceptsExisting }) => !acceptsExisting)
   if (wanted.length === 0) return undefined

@@ -5629,8 +5629,16 @@ export abstract class Operations {
   }
 
   /** Lists unit files. */
-  listUnitFiles(): Promise<UnitFilesResponse> {
-    return this.requestJson({ method: 'GET', path: `/v1/unit-files` })
+  listUnitFiles(
+    query?: Loose<{
+      /**
+       * The node may leave out the units whose names begin with none of these, and their services.
+       * @maxItems 20
+       */
+      prefix?: readonly string[]
+    }>,
+  ): Promise<UnitFilesResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/unit-files`, query })
   }
 
   /** A unit with its file. */
@@ -5710,13 +5718,13 @@ export abstract class Operations {
     query?: Loose<{
       /** Only the services of this project. */
       project?: string
-      /** Also list the units of each service. This reads all units. */
+      /** Also list the units of each service. */
       units?: boolean
       /**
-       * The node may leave out the units whose names do not begin with this text.
-       * @pattern ^[\w.-]{0,256}$
+       * The node may leave out the units whose names begin with none of these, and their services.
+       * @maxItems 20
        */
-      prefix?: string
+      prefix?: readonly string[]
       /** In a large cluster, list only a few units of each revision. */
       brief?: boolean
     }>,

@@ -12,7 +12,8 @@ import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { stateColour } from './unit-row.ts'
 import { containerNameOf, shortNameOf } from '../../../base/units/container-name.ts'
-import { fullNames, translateNames } from './unit-names.ts'
+import { fullNames, translateNames, prefixQuery } from './unit-names.ts'
+import { withoutInstance } from '../../../base/text/prefixes.ts'
 
 type Service = ServicesResponse['services'][number]
 
@@ -106,14 +107,29 @@ const isNamedBy = (word: string, { name, project = name }: Service): boolean =>
   )
 
 /** The services that `words` name, and those of the named containers with only these. Throws JGD_NOT_FOUND. */
-async function chooseServices(
-  node: NodeClient,
+async function listNamed(node: NodeClient, words: readonly string[]): Promise<ServicesResponse> {
+  const { services } = await node.listServices(prefixQuery(words))
+  const wanted: string[] = []
+  const containers = new Map<string, readonly string[]>()
+  for (const word of words) {
+    const named = services.filter((service) => isNamedBy(word, service))
+    for (const { name } of named) wanted.push(withoutInstance(name))
+    if (named.length > 0) continue
+    containers.set(word, fullNames(await translateNames(node, [word], { service: 'instances' })))
+  }
+  const query = prefixQuery([wanted, ...containers.values()].flat())
+  const response = await node.listServices({ units: true, ...query })
+  return { ...response, services: chooseServices(response.services, words, containers) }
+}
+
+/** `containers` has the patterns of units for each word that names no service. */
+function chooseServices(
   all: readonly Service[],
   words: readonly string[],
-): Promise<readonly Service[]> {
+  containers: ReadonlyMap<string, readonly string[]>,
+): readonly Service[] {
   const chosen = new Set<string>()
-  for (const word of words.filter((each) => !all.some((service) => isNamedBy(each, service)))) {
-    const patterns = fullNames(await translateNames(node, [word], { service: 'instances' }))
+  for (const [word, patterns] of containers) {
     const matching = all
       .flatMap(({ units = [] }) => units)
       .filter(({ name }) => patterns.some((pattern) => globMatches(pattern, name)))
@@ -129,18 +145,6 @@ async function chooseServices(
     const units = service.units?.filter(({ name }) => chosen.has(name)) ?? []
     return units.length === 0 ? [] : { ...service, units }
   })
-}
-
-/** A text with which all units begin that `words` name, so that the node need not read the others. */
-async function commonPrefix(node: NodeClient, words: readonly string[]): Promise<string> {
-  if (words.length === 0) return ''
-  const { services } = await node.listServices()
-  const named = words.map((word) => services.filter((service) => isNamedBy(word, service)))
-  if (named.some(({ length }) => length === 0)) return ''
-  const names = named.flat().map(({ name }) => name)
-  let prefix = /^[\w.-]*/.exec(names[0] ?? '')?.[0] ?? ''
-  for (const name of names) while (!name.startsWith(prefix)) prefix = prefix.slice(0, -1)
-  return prefix
 }
 
 export const ps = defineCommand({
@@ -163,14 +167,14 @@ export const ps = defineCommand({
       ),
   handler: async (args) => {
     const { environment, names, all = false } = args
-    const brief = names.length === 0 && !args.json
     const node = openNode(args)
-    const prefix = await commonPrefix(node, names)
-    const response = await node.listServices({ units: true, brief, ...(prefix && { prefix }) })
-    const services =
+    const response =
       names.length > 0
-        ? await chooseServices(node, response.services, names)
-        : response.services.filter(({ phase }) => all || phase !== 'stopped')
+        ? await listNamed(node, names)
+        : await node.listServices({ units: true, brief: !args.json })
+    const services = response.services.filter(
+      ({ phase }) => all || names.length > 0 || phase !== 'stopped',
+    )
     if (args.json) return printJson(environment, { ...response, services })
     if (names.length > 0) {
       const units = services.flatMap((service) => service.units ?? [])

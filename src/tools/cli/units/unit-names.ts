@@ -6,10 +6,11 @@ import { usageError } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
 import { ignoreRefusal, type NodeClient } from '../node-client.ts'
 import { shortNameOf } from '../../../base/units/container-name.ts'
-import { KnownNames, type Meaning } from '../../../core/units/name-meanings.ts'
+import { KnownNames, type Meaning, unitPrefixesOf } from '../../../core/units/name-meanings.ts'
 import { assertNever } from '../../../base/assert.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
+import { coveringPrefixes, prefixOfPattern } from '../../../base/text/prefixes.ts'
 
 /** The positional argument of commands that take units. */
 export const unitsPositional = {
@@ -78,7 +79,7 @@ export async function translateNames(
   const mayMeanReplicas = (word: string) => needsReplicas && mayBeProjectService(word)
   if (!words.some(mayBeShort) && !words.some(mayMeanReplicas)) return words
   const needsUnits = service !== 'nothing' || words.some(mayBeContainer)
-  const { known, isComplete } = await readKnownNames(node, needsUnits)
+  const { known, isComplete } = await readKnownNames(node, needsUnits, words.filter(mayBeShort))
   const isUnknown = (word: string) => mayBeShort(word) && known.meaningsOf(word).length === 0
   const readsPast = mayBeGone && ['instances', 'template', 'silence'].includes(service)
   const past = readsPast && words.some(isUnknown) ? await node.readNames({ removed: true }) : []
@@ -126,12 +127,31 @@ export const permittedUnits = async (
   ...(await translateNames(node, words, { service: 'permission', mayBeGone: true })),
 ]
 
-/** The node lists only what the caller may see. The list of units is slow in a large cluster. */
-async function readKnownNames(node: NodeClient, needsUnits: boolean) {
+/** Lets the node leave out the units that begin with none of these names or patterns. */
+export function prefixQuery(patterns: readonly string[]): { prefix?: string[] } {
+  const prefix = coveringPrefixes(patterns.map(prefixOfPattern))
+  return prefix.length === 0 || prefix.includes('') ? {} : { prefix }
+}
+
+/**
+ * The node lists only what the caller may see. The list of all units is slow in a large cluster, so it is not read if
+ * fewer units give each of `words` a meaning.
+ */
+async function readKnownNames(
+  node: NodeClient,
+  needsUnits: boolean,
+  words: readonly string[] = [],
+) {
   const services = await node.readNames()
-  const listed = needsUnits ? await node.listUnitFiles().catch(ignoreRefusal) : undefined
-  const known = new KnownNames(services, listed?.unitFiles ?? [])
-  return { known, isComplete: listed !== undefined }
+  const readUnits = async (query: { prefix?: string[] }) => {
+    const listed = needsUnits ? await node.listUnitFiles(query).catch(ignoreRefusal) : undefined
+    const known = new KnownNames(services, listed?.unitFiles ?? [])
+    return { known, isComplete: listed !== undefined }
+  }
+  const query = prefixQuery(words.flatMap(unitPrefixesOf))
+  const some = await readUnits(query)
+  if (!some.isComplete || query.prefix === undefined) return some
+  return words.every((word) => some.known.meaningsOf(word).length > 0) ? some : readUnits({})
 }
 
 function onlyMeaningOf(known: KnownNames, word: string): Meaning | undefined {
@@ -213,7 +233,7 @@ export async function resolveUnits(
 ): Promise<string[]> {
   const names = fullNames(await translateNames(node, words, options))
   if (!names.some(isPattern)) return names
-  const { unitFiles } = await node.listUnitFiles()
+  const { unitFiles } = await node.listUnitFiles(prefixQuery(names.filter(isPattern)))
   const existing = unitFiles
     .map(({ name }) => name)
     .filter((name) => templates || !isTemplate(name))

@@ -15,6 +15,7 @@ import { graphsOf } from './graphs.ts'
 import { projectHistory, projectRevision, unitHistory } from './history.ts'
 import { instancesOf, latestEvents, mayRead, type PageSource } from './source.ts'
 import { isTemplate } from '../../../../core/units/names.ts'
+import { unitsOfEvent } from '../../../../core/records/event-filter.ts'
 
 /**
  * The maximum number of units that one dashboard action, such as stop, may change. The browser sends one request per
@@ -62,7 +63,10 @@ export function unitPage(source: PageSource): UnitPage {
     why: first && whyOf(source, first),
     compose: isService && project !== null ? composeServiceOf(source, project, name) : undefined,
     history: isService ? historyOf() : undefined,
-    events: latestEvents(source, ({ unit }) => unit === name || serviceOf(unit) === name),
+    events: latestEvents(
+      source,
+      (event) => unitsOfEvent(event).includes(name) || serviceOf(event.unit) === name,
+    ),
     graphs: job !== null ? undefined : graphsOf(source, '/v1/units/:name', { name }),
   }
 }
