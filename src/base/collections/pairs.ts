@@ -25,6 +25,11 @@ export class Pairs {
   firstsOf(second: string): Iterable<string> {
     return namesIn(this.#bySecond.get(second))
   }
+
+  countFirstsOf(second: string): number {
+    const partners = this.#bySecond.get(second)
+    return typeof partners === 'string' ? 1 : (partners?.size ?? 0)
+  }
 }
 
 const namesIn = (partners: Partners | undefined): Iterable<string> =>

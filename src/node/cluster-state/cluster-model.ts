@@ -73,6 +73,7 @@ export class ClusterModel implements RangeCopy {
   unitsOf = (service: string): Iterable<string> => this.#serviceUnits.secondsOf(service)
   unitsOn = (machine: string): Iterable<string> => this.#machineUnits.secondsOf(machine)
   machinesOf = (unit: string): Iterable<string> => this.#machineUnits.firstsOf(unit)
+  machineCountOf = (unit: string): number => this.#machineUnits.countFirstsOf(unit)
   revisionsOf = (service: string): Iterable<string> => this.#serviceRevisions.secondsOf(service)
   isLocked = (volume: string): boolean => [...this.#locks.secondsOf(volume)].length > 0
 

@@ -14,9 +14,9 @@ import { containerNameOf } from '../../../base/units/container-name.ts'
 import { isAlias } from '../../../core/units/sections/overlay.ts'
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
-import { serviceOf } from '../../../base/units/services.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { ServiceUnits } from './service-units.ts'
 
 /** A container is not listed if its labels, as JSON, exceed this length. */
 const labelCharactersMax = 32_768
@@ -82,31 +82,25 @@ export function describeContainer(
 const anyMachine = { id: '0'.repeat(32), name: 'machine', address: '0.0.0.0' }
 
 /**
- * `units` are those of one service. As in Swarm, the service has its new labels from the beginning of an update.
+ * As in Swarm, the service has its new labels from the beginning of an update.
  * Returns `earlier` if nothing has changed.
  */
 export function describeService(
-  units: readonly [UnitRecord, ...UnitRecord[]],
-  model: Pick<ClusterModel, 'services' | 'machinesOf'>,
+  name: string,
+  units: ServiceUnits,
+  model: Pick<ClusterModel, 'services' | 'machineCountOf'>,
   earlier: DescriptionRecord | undefined,
   nowMs: number,
 ): DescriptionRecord {
-  const name = serviceOf(units[0].name)
   const record = model.services.get(name)?.value
   const target = record?.kind === 'named' ? record.history.at(-1)?.version : record?.target
-  const unit = units.find(({ revision }) => revision === target?.revision) ?? units[0]
+  const unit = units.first(target?.revision)
   const { isGlobal, overlay } = unitFileOf(unit)
-  const replicas = units
-    .filter(({ desired }) => desired === 'launched')
-    .reduce(
-      (sum, each) =>
-        sum + (unitFileOf(each).isGlobal ? [...model.machinesOf(each.name)].length : 1),
-      0,
-    )
+  const replicas = units.countLaunched(model.machineCountOf)
   const id = toHex(sha1(utf8(`${unit.hash} ${replicas}`))).slice(0, 12)
   if (earlier?.id === id) return earlier
   const createdMs =
-    earlier?.createdMs ?? units.reduce((ms, each) => Math.min(ms, each.submittedMs), nowMs)
+    earlier?.createdMs ?? units.values().reduce((ms, each) => Math.min(ms, each.submittedMs), nowMs)
   const ports = [...(overlay?.ports ?? [])]
   const updatedMs = earlier ? nowMs : createdMs
   const description = describeContainer(unit, anyMachine, { id, ports: [], createdMs })

@@ -33,6 +33,7 @@ import type {
 import { defaults } from '../../../core/records/settings.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
+import { lastPartOf } from '../../cluster-state/follow.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { describeContainer, describeService, hostnameOf } from './descriptions.ts'
 import { type OverlayRecords, type OverlayWrites, placementOf } from './overlay-records.ts'
@@ -98,6 +99,9 @@ export class OverlayPlanner {
     else if (view === services) this.#pending.services.add(name)
     else if (view === machines || view === settings) this.#pending.isShared = true
     else return false
+    // The record of a subnet says whether a unit with a socket is placed on its machine.
+    if (view === placements && this.#claims.socketUnits.has(lastPartOf(key)))
+      this.#pending.isShared = true
     if (view !== machines) return true
     const earlier = livenessOf(before as MachineRecord | undefined)
     if (!sameJson(earlier, livenessOf(machines.items.get(key)?.value)))
@@ -175,7 +179,6 @@ export class OverlayPlanner {
     for (const placement of changes.placements) {
       const [, name = ''] = placement.split('/')
       const unit = claims.units.get(name)
-      if (claims.socketUnits.has(name)) changes.isShared = true
       // The description of a global service counts its machines.
       if (unit !== undefined && unitFileOf(unit).isGlobal) changes.services.add(serviceOf(name))
       yield undefined
@@ -276,10 +279,10 @@ export class OverlayPlanner {
 
   #describeService({ network, service }: NetworkServiceRecord) {
     if (!this.#socketNetworks.has(network)) return undefined
-    const [unit, ...others] = this.#claims.unitsOf(service)
+    const units = this.#claims.unitsOf(service)
     const record = this.#records.members.get(network, service, 'service')
     const earlier = record && this.#records.descriptionOf(record)
-    return unit && describeService([unit, ...others], this.#model, earlier, this.#clock.wallMs())
+    return units && describeService(service, units, this.#model, earlier, this.#clock.wallMs())
   }
 
   #planContainers(placement: string, { members, backends, descriptions }: OverlayWrites): void {

@@ -1,10 +1,11 @@
 /** The units that are in the overlay, and what their files ask of it. */
 import { Pairs } from '../../../base/collections/pairs.ts'
-import { byInstance, serviceOf } from '../../../base/units/services.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import type { Claims } from '../../../core/network/endpoints.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { ServiceUnits } from './service-units.ts'
 
 export function claimsOf({ services }: ClusterModel, unit: UnitRecord): Claims {
   const { overlay: settings, forwardedPorts = [] } = unitFileOf(unit)
@@ -48,7 +49,8 @@ export class UnitClaims {
   readonly #distinct = new Map<string, Claims>()
   readonly #unitIds = new Pairs()
   readonly #serviceIds = new Pairs()
-  readonly #serviceUnits = new Pairs()
+  /** By service. Invariant: none is empty. */
+  readonly #serviceUnits = new Map<string, ServiceUnits>()
 
   constructor(model: ClusterModel) {
     this.#model = model
@@ -73,11 +75,9 @@ export class UnitClaims {
       .map((claims) => ({ ...claims, project: projectOf(this.#model.services, service) }))
   }
 
-  /** Without the template, and in the same order on every leader. */
-  unitsOf(service: string): readonly UnitRecord[] {
-    return [...this.#serviceUnits.secondsOf(service)]
-      .toSorted(byInstance)
-      .flatMap((name) => this.#units.get(name) ?? [])
+  /** Without the template. Undefined if there are none. */
+  unitsOf(service: string): ServiceUnits | undefined {
+    return this.#serviceUnits.get(service)
   }
 
   /** Reads the unit from the model again. Returns whether the change may concern other services, or the subnets. */
@@ -91,9 +91,17 @@ export class UnitClaims {
     else this.#units.set(name, unit)
     if (unit !== undefined && unitFileOf(unit).hasClusterSocket) this.#socketUnits.set(name, unit)
     const mayRun = unit !== undefined && !name.includes('@.')
-    this.#serviceUnits.set(serviceOf(name), name, mayRun)
+    this.#setServiceUnit(name, mayRun ? unit : undefined)
     const claims = mayRun ? versions.map((each) => claimsOf(this.#model, each)) : []
     return this.#setClaims(name, claims) || isFirst || hadSocket || this.#socketUnits.has(name)
+  }
+
+  #setServiceUnit(name: string, unit: UnitRecord | undefined): void {
+    const service = serviceOf(name)
+    const units = this.#serviceUnits.get(service) ?? new ServiceUnits()
+    units.set(name, unit)
+    if (units.size > 0) this.#serviceUnits.set(service, units)
+    else this.#serviceUnits.delete(service)
   }
 
   /** Returns whether `#distinct` has changed. */

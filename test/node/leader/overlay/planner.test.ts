@@ -7,7 +7,7 @@ import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { OverlayRecords } from '../../../../src/node/leader/overlay/overlay-records.ts'
 import { OverlayPlanner } from '../../../../src/node/leader/overlay/planner.ts'
 import { SeededRandom } from '../../../support/random.ts'
-import { machine, makeNode, placement } from '../../api/fixture.ts'
+import { machine, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 import { idOf, putUnit, startOverlay } from './fixture.ts'
 
 type Overlay = Awaited<ReturnType<typeof startOverlay>>
@@ -114,6 +114,47 @@ t.test('a pass visits only the units that have changed', async (t) => {
   t.equal(await countVisits(() => store.put(machine(idOf(1), 'n1', { cpus: 4 }))), 0)
   t.equal(await countVisits(() => store.put(machine(idOf(1), 'n1', { status: 'lost' }))), 200)
 })
+
+t.test(
+  'the description of a service follows one replica without a visit to the others',
+  async (t) => {
+    const { store, model, run, settle } = await startOverlay(3)
+    // The planner keeps the records that it has looked up, so count the reads of their fields.
+    const visited = new Set<string>()
+    const lookUp = model.units.get.bind(model.units)
+    model.units.get = (name) => {
+      const found = lookUp(name)
+      const get = (unit: object, field: string): unknown => {
+        visited.add(name)
+        return Reflect.get(unit, field)
+      }
+      return found && { ...found, value: new Proxy<typeof found.value>(found.value, { get }) }
+    }
+    const visitsOf = async (work: () => unknown): Promise<string[]> => {
+      await settle()
+      visited.clear()
+      work()
+      await settle()
+      return [...visited].toSorted()
+    }
+    for (const proxy of ['proxy@1.service', 'proxy@2.service'])
+      store.put(...putUnit(proxy, 'OverlayNetwork=a\nClusterSocket=/docker.sock'))
+    for (let at = 200; at >= 1; at -= 1) store.put(...putUnit(`web@${at}.service`, withPort))
+    await settle()
+    run('proxy@1.service', 1, 10)
+
+    const update = () => store.put(...putUnit('web@2.service', withPort, '--label new=yes'))
+    t.same(await visitsOf(update), ['web@1.service', 'web@2.service'])
+    const remove = () => store.put({ kind: 'delete', key: keyspace.units.key('web@1.service') })
+    t.same(await visitsOf(remove), ['web@1.service', 'web@2.service'])
+    const report = () => store.put(putUnitState({ store }, 'proxy@1.service', idOf(1), {}))
+    t.same(await visitsOf(report), ['proxy@1.service'])
+    const under = [serviceOf('web@1.service')]
+    t.match(await listRecords(store, keyspace.descriptions, 'local', { under }), [
+      { value: { labels: { new: 'yes' }, service: { replicas: 199 } } },
+    ])
+  },
+)
 
 t.test('many machines get the changes of backends in few batches', async (t) => {
   const { store, run, settle } = await startService(250, 90)
