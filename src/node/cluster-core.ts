@@ -664,6 +664,7 @@ export class ClusterCore {
         const response = await this.#sendHeartbeat(machine, heartbeat)
         this.#leaderAnsweredMs = this.#options.clock.monotonicMs()
         this.#learners = response.learners ?? []
+        void this.#remoteStore.returnToFirstMember()
         return response
       },
     }

@@ -5,6 +5,7 @@
  */
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type Revision, revision } from '../../../base/ids.ts'
+import { members } from '../../../core/records/keyspace.ts'
 import type {
   ApplyResult,
   Command,
@@ -49,6 +50,8 @@ const retryForMsWhenCutOff = 300
 const retryMs = 50
 /** After a member fails to respond, it is tried last for this long. */
 const avoidMs = 5000
+/** Watches return to the first member at most this often, and only after this long without a failed request. */
+const returnEveryMs = 30_000
 
 export interface RemoteStoreOptions {
   readonly connections: PeerConnections
@@ -69,10 +72,14 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
   #isCutOff = false
   /** Members that failed recently. Each is tried last until the time stored here. At most one entry per member. */
   readonly #avoided = new Map<string, number>()
+  /** The member that serves each open watch. After an abort, the watch chooses a member again. */
+  readonly #watches = new Map<AbortController, string>()
+  #returnDueMs: number
 
   constructor(options: RemoteStoreOptions) {
     super(options.entropy)
     this.#options = options
+    this.#returnDueMs = options.clock.monotonicMs() + returnEveryMs
   }
 
   /** The newest revision that any member has reported. */
@@ -101,27 +108,60 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
     let { fromRevision } = request
     while (!signal.aborted) {
       const found = await this.#connectToAny(signal)
-      if (found === undefined) return
+      if (found === undefined || signal.aborted) return
       const { calls, machine } = found
+      // Avoid `AbortSignal.any`: a composite signal is never freed while its source signals are alive.
+      const moved = new AbortController()
+      const stop = (): void => moved.abort()
+      signal.addEventListener('abort', stop, { once: true })
+      this.#watches.set(moved, machine)
       try {
         for await (const batch of calls.streamingCall(
           watchCall,
           { ...request, fromRevision },
-          signal,
+          moved.signal,
         )) {
           this.#newestRevision = laterRevision(this.#newestRevision, batch.revision)
           fromRevision = revision(batch.revision + 1)
           yield batch
         }
-        return
+        if (!moved.signal.aborted) return
       } catch (error) {
         // The connection broke or the member is behind. Another member continues from the same
         // revision.
         if (!isTransient(error)) throw error
         this.#avoid(machine)
         await sleep(this.#options.clock, retryMs, signal)
+      } finally {
+        this.#watches.delete(moved)
+        signal.removeEventListener('abort', stop)
       }
     }
+  }
+
+  /**
+   * Moves reads and watches to the first of `peers`, if that is due. A failure or a change of the members leaves them on
+   * another connection, which then needs pings. Call this regularly while the cluster has a leader. Never rejects.
+   */
+  async returnToFirstMember(): Promise<void> {
+    const { clock, connections, peers } = this.#options
+    if (clock.monotonicMs() < this.#returnDueMs) return
+    this.#returnDueMs = clock.monotonicMs() + returnEveryMs
+    const [first] = peers()
+    if (first === undefined || this.#watches.values().every((each) => each === first)) return
+    try {
+      // A member that is behind or cut off would accept a watch, and deliver nothing. It cannot answer this read.
+      const calls = await connections.callStreamTo(first)
+      await calls.call(rangeCall, {
+        request: { ...members.range, limit: 1 },
+        consistency: 'linearizable',
+        atLeast: this.#newestRevision,
+      })
+    } catch {
+      return
+    }
+    this.#preferred.set('read', first)
+    for (const [watch, machine] of this.#watches) if (machine !== first) watch.abort()
   }
 
   async leaseKeepAlive(id: LeaseId): Promise<boolean> {
@@ -237,6 +277,7 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
     const nowMs = this.#options.clock.monotonicMs()
     for (const [other, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(other)
     this.#avoided.set(machine, nowMs + avoidMs)
+    this.#returnDueMs = nowMs + returnEveryMs
   }
 
   /**
