@@ -133,11 +133,14 @@ const conditionRow = ({ type, status, reason, sinceMs }: ConditionRecord): Machi
   sinceMs,
 })
 
-export function machineDetails(records: ClusterRecords, view: MemberView): MachineDetails[] {
-  const reserved = reservedOf(records)
-  const remaining = remainingUnits(records)
+export function* machineDetailsYielding(
+  records: ClusterRecords,
+  view: MemberView,
+): Generator<undefined, MachineDetails[]> {
+  const reserved = yield* reservedYielding(records)
+  const remaining = yield* remainingUnitsYielding(records)
   const roles = new Map(memberRows(records, view).map((row) => [row.machineId, row.role]))
-  return machineRows(records).map((row) => {
+  return (yield* machineRowsYielding(records)).map((row) => {
     const machine = records.machines.get(row.id) as MachineRecord
     const { statusSinceMs, version, cpus, memoryBytes, durable, liveRestore, roleCeiling } = machine
     const details = { statusSinceMs, version, cpus, memoryBytes, durable, liveRestore, roleCeiling }
@@ -181,47 +184,50 @@ const noRemainingUnits: RemainingUnits = { unitsToMove: 0, jobInstances: 0 }
  * For each machine, the number of units that a drain waits for. These are the units that must move away, the job
  * instances whose results are not stored yet, and the units that the machine has not finished stopping.
  */
-function remainingUnits(records: ClusterRecords): ReadonlyMap<string, RemainingUnits> {
+function* remainingUnitsYielding(
+  records: ClusterRecords,
+): Generator<undefined, ReadonlyMap<string, RemainingUnits>> {
   const counts = new Map<string, RemainingUnits>()
   const leaving = records.leaving.filter(({ machine }) => isReady(records, machine))
-  const unitsOnMachines = new Map(
-    [
-      ...records.placements.map(({ value }) => value),
-      ...runWithoutYielding(unplacedYielding(records)).running,
-      ...leaving,
-    ].map((each) => [`${each.machine}/${each.unit}`, each] as const),
-  )
-  for (const { unit: name, machine } of unitsOnMachines.values()) {
+  const placed = records.placements.map(({ value }) => value)
+  const { running } = yield* unplacedYielding(records)
+  const seen = new Set<string>()
+  yield* forEachYielding([...placed, ...running, ...leaving], ({ unit: name, machine }) => {
+    if (seen.has(`${machine}/${name}`)) return
+    seen.add(`${machine}/${name}`)
     const unit = records.units.get(name)
-    if (unit !== undefined && (unitFileOf(unit).isGlobal || noLongerNeedsMachine(unit))) continue
+    if (unit !== undefined && (unitFileOf(unit).isGlobal || noLongerNeedsMachine(unit))) return
     // Do not wait for an ended job instance on a lost machine, which can no longer send the result.
-    if (unit?.ended !== undefined && !isReady(records, machine)) continue
+    if (unit?.ended !== undefined && !isReady(records, machine)) return
     const isInstance = unit !== undefined && unitFileOf(unit).job !== undefined
     const before = counts.get(machine) ?? noRemainingUnits
     counts.set(machine, {
       unitsToMove: before.unitsToMove + 1,
       jobInstances: before.jobInstances + (isInstance ? 1 : 0),
     })
-  }
+  })
   return counts
 }
 
 export const unitsToMove = (records: ClusterRecords, machine: string): number =>
-  remainingUnits(records).get(machine)?.unitsToMove ?? 0
+  runWithoutYielding(remainingUnitsYielding(records)).get(machine)?.unitsToMove ?? 0
 
 /** Keyed by machine: the resources that its placed units reserve. */
-function reservedOf({ placements, units }: ClusterRecords): ReadonlyMap<string, Capacity> {
+function* reservedYielding({
+  placements,
+  units,
+}: ClusterRecords): Generator<undefined, ReadonlyMap<string, Capacity>> {
   const sums = new Map<string, Capacity>()
-  for (const { value } of placements) {
+  yield* forEachYielding(placements, ({ value }) => {
     const unit = units.get(value.unit)
-    if (unit === undefined || unit.ended !== undefined) continue
+    if (unit === undefined || unit.ended !== undefined) return
     const needs = value.displaced ? (value.needs ?? noNeeds) : unitFileOf(unit).needs
     const sum = sums.get(value.machine) ?? noNeeds
     sums.set(value.machine, {
       memoryBytes: sum.memoryBytes + needs.memoryBytes,
       nanoCpus: sum.nanoCpus + needs.nanoCpus,
     })
-  }
+  })
   return sums
 }
 
@@ -311,15 +317,17 @@ export interface FleetCurrentState {
  * starts it until the agent has stopped it, whatever happens to the container: a unit whose container
  * has failed or finished is still `launched`.
  */
-export function fleetCurrentStateOf(records: ClusterRecords): (unit: string) => FleetCurrentState {
+export function* fleetCurrentStatesYielding(
+  records: ClusterRecords,
+): Generator<undefined, (unit: string) => FleetCurrentState> {
   const latestPlacements = new Map<string, Stored<PlacementRecord>>()
-  for (const placement of records.placements) {
+  yield* forEachYielding(records.placements, (placement) => {
     const { unit } = placement.value
     const known = latestPlacements.get(unit)
     if (known === undefined || known.createRevision < placement.createRevision) {
       latestPlacements.set(unit, placement)
     }
-  }
+  })
   return (unit) => scheduledState(records, latestPlacements.get(unit))
 }
 

@@ -74,6 +74,9 @@ export const selectionOfUnit = (name: string): Selection => ({
   only: (unit) => unit === name,
 })
 
+/** For a request that is only about machines, members or settings. */
+export const noUnits: Selection = { prefixes: [] }
+
 /** Rejects as `StoreAccess.range` does. */
 export async function readCluster(
   store: RecordReader,

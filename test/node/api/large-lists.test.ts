@@ -32,9 +32,16 @@ t.test('a request about few units reads the same keys in a cluster of any size',
     const { node, jangada } = await clusterWith(t, count)
     const token = await newTokenOptions(node, { scope: 'read', units: ['db@*', 'mail*'] })
     const keys: Record<string, number> = {}
-    for (const line of ['ps web-1', 'ps web@1 db-2', 'ps db --json', 'cat web-1']) {
+    for (const line of [
+      'ps web-1',
+      'ps web@1 db-2',
+      'ps db --json',
+      'cat web-1',
+      'cluster member ls',
+      'machine label n2 a=b',
+    ]) {
       node.store.keysRead = 0
-      t.match(await jangada(line), { code: 0, out: /n2|docker/ }, line)
+      t.match(await jangada(line), { code: 0, out: /n2|docker|^MEMBER/ }, line)
       keys[line] = node.store.keysRead
     }
     for (const path of [...lists, '/v1/units/db@1.service', '/v1/machines', '/fleet/v1/state']) {

@@ -17,7 +17,7 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { SilenceRecord } from '../../../core/records/schemas/alert.ts'
 import { parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords, type KeyRange, lastPartOf, listAll } from '../../cluster-state/follow.ts'
 import {
@@ -167,7 +167,8 @@ async function addSilence(context: ApiContext, request: NewSilence): Promise<Sil
     throw new JangadaError('JGD_NOT_FOUND', `there is no project ${project}`, { hint })
   }
   if (unit !== undefined) await requireKnownUnit(context, withServiceSuffix(unit))
-  const machine = request.machine && findMachine(await readCluster(store), request.machine)
+  const machine =
+    request.machine && findMachine(await readCluster(store, 'local', noUnits), request.machine)
   const author = context.author?.()
   const silence: SilenceRecord = {
     v: 1,

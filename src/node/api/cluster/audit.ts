@@ -7,7 +7,7 @@ import {
 } from '../../audit/audit-entry.ts'
 import { readAuditCall } from '../../audit/messages.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { clusterWallMs } from '../../cluster-state/wall-time.ts'
 import { type AuditResponse, auditResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
@@ -53,7 +53,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
         ...(callerId !== undefined && { callerId }),
         ...(unit !== undefined && { unit }),
       }
-      const { machines } = await readCluster(context.store)
+      const { machines } = await readCluster(context.store, 'local', noUnits)
       const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
       const readyMachines = currentMachines.filter(({ status }) => status === 'ready')
       const responses = await askMachines(context, readyMachines, (machine) =>

@@ -1,7 +1,7 @@
 /** Shows the cluster CA, rotates the CA, and shows the progress of a rotation. */
 import * as Type from 'typebox'
 import { isRotating } from '../../../core/trust/ca.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { readCa } from '../../enrol/ca.ts'
 import {
   type CaResponse,
@@ -54,7 +54,7 @@ async function readResponse({ store, crypto }: ApiContext): Promise<CaResponse> 
   const { value } = await readCa(store)
   const { certificatePem, createdMs, previous = [] } = value
   const keyHash = crypto.keyHashOf(certificatePem)
-  const { machines } = await readCluster(store)
+  const { machines } = await readCluster(store, 'local', noUnits)
   const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
   return {
     certificatePem,

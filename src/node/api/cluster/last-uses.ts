@@ -4,7 +4,7 @@
  */
 import { lastUsesCall } from '../../audit/messages.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 
 export interface LastUses {
@@ -15,7 +15,7 @@ export interface LastUses {
 }
 
 export async function readLastCredentialUses(context: ApiContext): Promise<LastUses> {
-  const { machines } = await readCluster(context.store)
+  const { machines } = await readCluster(context.store, 'local', noUnits)
   const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')
   const readyMachines = currentMachines.filter(({ status }) => status === 'ready')
   const responses = await askMachines(context, readyMachines, (machine) =>

@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { noUnits } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { decideLabels, type LabelChanges, labelNameMax, labelValueMax } from '../machines/labels.ts'
@@ -41,7 +42,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       responses: { 200: machinePageSchema },
     },
     handler: async ({ query, caller }, reply) => {
-      const { visible } = await readVisibleRecords(context, permissionsOf(caller), { prefixes: [] })
+      const { visible } = await readVisibleRecords(context, permissionsOf(caller), noUnits)
       const { machines } = visible
       const ready = [...machines.values()].filter(({ status }) => status === 'ready')
       return fleetJson(reply, pageOf('machines', ready, entityOf, query))

@@ -1,6 +1,12 @@
 /** `/fleet/v1/state`: the state of each unit on its machine, in systemd's terms. */
+import {
+  filterYielding,
+  runWithoutYielding,
+  sortYielding,
+} from '../../../base/concurrency/parts.ts'
 import { systemdWordsOf } from '../../../base/units/run-text.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type ClusterRecords, selectionOfUnit } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
@@ -25,7 +31,8 @@ export const stateRoutes = (context: ApiContext): Route[] => [
       const machine = firstValue(query.machineID)
       const unit = firstValue(query.unitName)
       const { visible } = await readVisibleRecords(context, permissionsOf(caller))
-      const states = statesOf(visible).filter(
+      const all = await new TimeSlices(context.clock).runToEnd(statesYielding(visible))
+      const states = all.filter(
         (state) =>
           (machine === '' || state.machine === machine) && (unit === '' || state.unit === unit),
       )
@@ -49,7 +56,7 @@ export const stateRoutes = (context: ApiContext): Route[] => [
         permissionsOf(caller),
         selectionOfUnit(name),
       )
-      const state = statesOf(visible).find(({ unit }) => unit === name)
+      const state = runWithoutYielding(statesYielding(visible)).find(({ unit }) => unit === name)
       if (state === undefined) throw new FleetError(404, 'unit state does not exist')
       return fleetJson(reply, entityOf(state))
     },
@@ -64,13 +71,17 @@ const firstValue = (value: string | readonly string[] = ''): string =>
  * Sorted by unit, then by machine. Leaves out units on lost machines, because their state is unknown. fleet does not
  * list these units either, because their state records expire.
  */
-export const statesOf = (records: ClusterRecords): UnitStateRecord[] =>
-  [...records.states.values()]
-    .filter(
-      ({ unit, machine }) =>
-        records.units.has(unit) && records.machines.get(machine)?.status === 'ready',
-    )
-    .toSorted((a, b) => compare(a.unit, b.unit) || compare(a.machine, b.machine))
+export function* statesYielding(records: ClusterRecords): Generator<undefined, UnitStateRecord[]> {
+  const known = yield* filterYielding(
+    records.states.values(),
+    ({ unit, machine }) =>
+      records.units.has(unit) && records.machines.get(machine)?.status === 'ready',
+  )
+  return yield* sortYielding(
+    known,
+    (a, b) => compare(a.unit, b.unit) || compare(a.machine, b.machine),
+  )
+}
 
 const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 

@@ -3,6 +3,7 @@
  * them.
  */
 import * as Type from 'typebox'
+import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import { isJangadaError } from '../../../base/errors.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
@@ -14,13 +15,14 @@ import {
   unitHash,
 } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName, UnitOption } from '../../../core/units/types.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 import { selectionOfUnit } from '../../cluster-state/cluster-records.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { type Permissions, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type ApiRequest, type Route, route } from '../route.ts'
-import { type FleetCurrentState, fleetCurrentStateOf } from '../rows.ts'
+import { type FleetCurrentState, fleetCurrentStatesYielding } from '../rows.ts'
 import {
   decideDesired,
   decideDestroy,
@@ -70,7 +72,9 @@ const readRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ query, caller }, reply) => {
       const { visible: records } = await readVisibleRecords(context, permissionsOf(caller))
-      const schedule = fleetCurrentStateOf(records)
+      const schedule = await new TimeSlices(context.clock).runToEnd(
+        fleetCurrentStatesYielding(records),
+      )
       // In this list, fleet shows a global unit as unscheduled and inactive. When a client requests a single
       // global unit, fleet omits the current state instead.
       const entity = (unit: UnitRecord): FleetUnit =>
@@ -97,10 +101,8 @@ const readRoutes = (context: ApiContext): Route[] => [
       )
       const unit = records.units.get(name)
       if (unit === undefined) throw unitNotFound()
-      return fleetJson(
-        reply,
-        entityOf(unit, unitFileOf(unit).isGlobal ? {} : fleetCurrentStateOf(records)(name)),
-      )
+      const schedule = runWithoutYielding(fleetCurrentStatesYielding(records))
+      return fleetJson(reply, entityOf(unit, unitFileOf(unit).isGlobal ? {} : schedule(name)))
     },
   }),
 ]

@@ -4,7 +4,7 @@ import { type MachineId, machineId } from '../../../base/ids.ts'
 import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
   commitAndAwaitApplied,
@@ -46,7 +46,7 @@ const drainSchema = Type.Object({
 export function drainRoutes(context: ApiContext): Route[] {
   const setDrain = async (machine: string, drain: MachineRecord['drain']) => {
     const { store } = context
-    const { id } = findMachine(await readCluster(store), machine)
+    const { id } = findMachine(await readCluster(store, 'local', noUnits), machine)
     const decide = (): Promise<Decision<MachineRecord>> =>
       decideDrain(context, machineId(id), drain)
     const { name, drain: current = null } = await commitAndAwaitApplied(store, decide)

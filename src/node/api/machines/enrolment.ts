@@ -3,7 +3,7 @@
  * authentication, because the request body carries the machine's credential, such as a join token.
  */
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import {
   enrolPath,
   type EnrolRequest,
@@ -106,7 +106,7 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
 ]
 
 async function readVersion(context: ApiContext): Promise<VersionResponse> {
-  const { settings } = await readCluster(context.store)
+  const { settings } = await readCluster(context.store, 'local', noUnits)
   const mainSettings =
     settings === undefined
       ? null

@@ -20,6 +20,7 @@ import {
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   type ClusterRecords,
+  noUnits,
   readCluster,
   readClusterWithFiles,
 } from '../../cluster-state/cluster-records.ts'
@@ -172,7 +173,7 @@ const wasSwitchedOff = ({ status, power }: MachineRecord): boolean =>
  * drain.
  */
 export async function checkLeave(context: ApiContext, machineText: string): Promise<void> {
-  const records = await readCluster(context.store, 'linearizable')
+  const records = await readCluster(context.store, 'linearizable', noUnits)
   const rows = memberRows(records, await context.store.view())
   await requireMayLeave(context, records, findMachine(records, machineText), rows, { force: false })
 }

@@ -5,7 +5,8 @@ import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
 import { admissions } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { awaitsOperator, isApproved } from '../../../core/trust/admission.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
@@ -20,7 +21,7 @@ import { findMachine, findByIdOrName } from './find-machine.ts'
 import { listUnregistered } from './unregistered.ts'
 import { type Permissions, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { machineDetails, stalenessOf } from '../rows.ts'
+import { machineDetailsYielding, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {
   admissionResponseSchema,
@@ -93,7 +94,10 @@ const listRoutes = (context: ApiContext): Route[] => [
       for (const admission of await pendingMachines(context.store)) {
         rows.push(pendingRow(admission, await defaultGrant(context.store, admission)))
       }
-      const unregistered = await listUnregistered(context.store, await readCluster(context.store))
+      const unregistered = await listUnregistered(
+        context.store,
+        await readCluster(context.store, 'local', noUnits),
+      )
       return { machines: rows, unregistered }
     },
   }),
@@ -134,7 +138,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       responses: { 200: labelsResponseSchema },
     },
     handler: async ({ params, body: { metadata } }) => {
-      const { id } = findMachine(await readCluster(context.store), params.id)
+      const { id } = findMachine(await readCluster(context.store, 'local', noUnits), params.id)
       const changes = new Map([[machineId(id), metadata]])
       const [labelled] = await commitAndAwaitApplied(context.store, () =>
         decideLabels(context, changes),
@@ -154,7 +158,7 @@ async function listMachines(
   return {
     revision: records.revision,
     stale: stalenessOf(view),
-    machines: machineDetails(records, view),
+    machines: await new TimeSlices(context.clock).runToEnd(machineDetailsYielding(records, view)),
   }
 }
 

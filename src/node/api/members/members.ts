@@ -6,7 +6,7 @@ import { votingPreferences } from '../../../core/records/keyspace.ts'
 import type { VotingRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { largestOdd } from '../../../core/voters/view.ts'
-import { type ClusterRecords, readCluster } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent, reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
@@ -80,7 +80,7 @@ export const memberRoutes = (context: ApiContext): Route[] => [
 
 async function listMembers(context: ApiContext): Promise<MembersResponse> {
   const view = await readMemberView(context)
-  const records = await readCluster(context.store)
+  const records = await readCluster(context.store, 'local', noUnits)
   const preferences = await readPreferences(context.store)
   const members = memberRows(records, view).map((row): MemberDetails => {
     const status = records.machines.get(row.machineId)?.status ?? 'left'
@@ -103,7 +103,7 @@ function setPreference(
   { preference: requested, force = false }: Type.Static<typeof preferenceSchema>,
 ): Promise<PreferenceResponse> {
   return commitAndAwaitApplied(context.store, async () => {
-    const records = await readCluster(context.store, 'linearizable')
+    const records = await readCluster(context.store, 'linearizable', noUnits)
     const machine = findMachine(records, text)
     const { id, name } = machine
     const rows = memberRows(records, await context.store.view())
@@ -189,7 +189,7 @@ export function requireReplacement(
 }
 
 async function transfer(context: ApiContext, machine: string) {
-  const records = await readCluster(context.store)
+  const records = await readCluster(context.store, 'local', noUnits)
   const { id, name, status } = findMachine(records, machine)
   const rows = memberRows(records, await context.store.view())
   const member = rows.find((row) => row.machineId === id && row.role === 'voter')

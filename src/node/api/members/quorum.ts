@@ -6,7 +6,7 @@ import { clusterSettings } from '../../../core/records/keyspace.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { describeQuorum, type QuorumMember } from '../../../core/voters/quorum.ts'
 import { majorityOf } from '../../../core/voters/view.ts'
-import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { MemberReport, QuorumReport } from '../../leader/voters/quorum-report.ts'
@@ -60,7 +60,7 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
 export async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
   const report = await requestReport(context)
   const view = await readMemberView(context)
-  const records = await readCluster(context.store)
+  const records = await readCluster(context.store, 'local', noUnits)
   const rows = memberRows(records, view)
   const common = {
     revision: records.revision,

@@ -8,7 +8,11 @@ import type { DeployedService, ProjectRecord } from '../../../core/records/schem
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { unplacedUnitOf, verdictOf } from '../../../core/rollout/verdict.ts'
 import { sleep } from '../../../ports/clock.ts'
-import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import {
+  type ClusterRecords,
+  noUnits,
+  readClusterWithFiles,
+} from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
@@ -300,7 +304,7 @@ export async function readInputs(
     if ((await context.blobs?.exists(digest).catch(() => false)) === true) blobs.push(digest)
   }
   // A limited caller learns nothing about other units.
-  const records = await readClusterWithFiles(context, 'local', limits ? { prefixes: [] } : {})
+  const records = await readClusterWithFiles(context, 'local', limits ? noUnits : {})
   const others = [...records.units.values()].filter((unit) => {
     const service = records.services.get(serviceOf(unit.name))
     return service?.kind === 'counted' && service.project !== name && service.desired !== 'removed'

@@ -43,7 +43,7 @@ import {
 import { permissionsOf, type Route, route } from '../route.ts'
 import {
   monitorUnitRow,
-  fleetCurrentStateOf,
+  fleetCurrentStatesYielding,
   stalenessOf,
   unitRows,
   unitRowsYielding,
@@ -221,7 +221,7 @@ function containerOf(state: UnitStateRecord | undefined): { readonly container?:
 
 function* unitFileRowsYielding(records: ClusterRecords): Generator<undefined, UnitFileRow[]> {
   const rows = yield* groupYielding(yield* unitRowsYielding(records), ({ name }) => name)
-  const currentStateOf = fleetCurrentStateOf(records)
+  const currentStateOf = yield* fleetCurrentStatesYielding(records)
   return yield* mapYielding(records.units.values(), (unit): UnitFileRow => {
     const { name, hash, desired } = unit
     const states = rows.get(name) ?? []

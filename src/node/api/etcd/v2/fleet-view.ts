@@ -6,6 +6,7 @@ import { fromHex } from '../../../../base/encoding/bytes.ts'
 import { forEachYielding } from '../../../../base/concurrency/parts.ts'
 import { systemdWordsOf } from '../../../../base/units/run-text.ts'
 import { isWithin, type Path, pathText } from '../../../../core/records/etcd-v2-keys.ts'
+import type { UnitStateRecord } from '../../../../core/records/schemas/unit.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
 import {
   type ClusterRecords,
@@ -13,9 +14,9 @@ import {
 } from '../../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../../cluster-state/record-access.ts'
-import { statesOf } from '../../fleet/states.ts'
+import { statesYielding } from '../../fleet/states.ts'
 import type { Caller } from '../../route.ts'
-import { fleetCurrentStateOf } from '../../rows.ts'
+import { type FleetCurrentState, fleetCurrentStatesYielding } from '../../rows.ts'
 import { V2Error } from './errors.ts'
 import type { Listing, TreeNode } from './nodes.ts'
 import type { KeysRequest } from './request.ts'
@@ -75,7 +76,9 @@ function* nodesYielding(
   const nodes = new Map<string, TreeNode>()
   const indexes = { createdIndex: records.revision, modifiedIndex: records.revision }
   const depthMax = isRecursive ? Infinity : top.length + 1
-  yield* forEachYielding(entriesOf(records, isPublic), ([below, value]) => {
+  const scheduled = yield* fleetCurrentStatesYielding(records)
+  const states = yield* statesYielding(records)
+  yield* forEachYielding(entriesOf(records, isPublic, scheduled, states), ([below, value]) => {
     const full = [...registry, ...below]
     for (let depth = 1; depth <= Math.min(full.length, depthMax); depth += 1) {
       const path = full.slice(0, depth)
@@ -87,13 +90,17 @@ function* nodesYielding(
   return nodes
 }
 
-function* entriesOf(records: ClusterRecords, isPublic: boolean): Generator<Entry> {
+function* entriesOf(
+  records: ClusterRecords,
+  isPublic: boolean,
+  scheduled: (unit: string) => FleetCurrentState,
+  unitStates: readonly UnitStateRecord[],
+): Generator<Entry> {
   for (const directory of ['job', 'machines', 'state', 'states']) yield [[directory]]
   for (const { id, status, address, metadata } of records.machines.values()) {
     if (status === 'ready')
       yield [['machines', id, 'object'], JSON.stringify(machineState(id, address, metadata))]
   }
-  const scheduled = fleetCurrentStateOf(records)
   for (const unit of records.units.values()) {
     const { name, hash, desired, file } = unit
     if (isPublic && isTemplate(name)) continue
@@ -105,7 +112,7 @@ function* entriesOf(records: ClusterRecords, isPublic: boolean): Generator<Entry
     yield [['job', name, 'target'], machine]
     if (state === 'launched') yield [['job', name, 'job-state'], machine]
   }
-  for (const state of statesOf(records)) {
+  for (const state of unitStates) {
     const { unit, machine, hash, fileError: load = 'loaded' } = state
     const { active, sub } = systemdWordsOf(state)
     const states = { loadState: load, activeState: active, subState: sub }
