@@ -1,7 +1,7 @@
 /**
- * Distinguishes a slow machine from a dead one. While a machine's heartbeats are missing, this leader and
- * two more voters open TCP connections to it. A running kernel responds no matter how busy the machine is. A
- * machine without power or network does not.
+ * Distinguishes a slow machine from a dead one. While a machine's heartbeats are missing, this leader opens TCP
+ * connections to it, and asks two more voters to do so if it gets no response. A running kernel responds no matter how
+ * busy the machine is. A machine without power or network does not.
  */
 import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
@@ -24,6 +24,11 @@ const probingVotersMax = 2
  * overloaded, and probes must not make that worse.
  */
 const repeatsPerSecond = 50
+/** Nor is such a machine probed more often than it would have sent a heartbeat. */
+const repeatMsMin = 250
+
+/** The voters are asked only if the leader's own probes have not succeeded within this time. */
+const headStartMs = 10
 
 /** A machine that is silent for longer than this counts as switched off or disconnected, not as paused. */
 const pauseMsMax = 600_000
@@ -72,8 +77,8 @@ export class KernelProbes {
     if (this.#isProbing || silent.size === 0) return
     // Machines that were probed longest ago come first.
     const beganMs = (machine: MachineId): number => this.#probes.get(machine)?.beganMs ?? -Infinity
-    const repeatBeforeMs =
-      this.#options.context.clock.monotonicMs() - (1000 * silent.size) / repeatsPerSecond
+    const repeatMs = Math.max(repeatMsMin, (1000 * silent.size) / repeatsPerSecond)
+    const repeatBeforeMs = this.#options.context.clock.monotonicMs() - repeatMs
     const due = [...silent].filter((each) => !this.didRespond(each, repeatBeforeMs))
     if (due.length === 0) return
     const next = due.toSorted((a, b) => beganMs(a) - beganMs(b)).slice(0, maxProbedMachines)
@@ -129,14 +134,17 @@ export class KernelProbes {
       lastHeartbeatMs: table.lastHeartbeatMs(machine),
       bootId: bootIdentities.get(machine)?.bootId,
     }))
-    const voterRequests = this.#otherVoters()
+    const ownProbes = Promise.all(machines.map((machine) => connections.probeKernel(machine)))
+    const haveAllResponded = await Promise.race([
+      ownProbes.then((responses) => responses.every(Boolean)),
+      sleep(context.clock, headStartMs).then(() => false),
+    ])
+    const voters = haveAllResponded ? [] : this.#otherVoters()
+    const voterRequests = voters
       .filter((machine) => !silent.has(machine))
       .slice(0, probingVotersMax)
       .map((voter) => this.#askVoter(voter, machines))
-    const [ownResults, ...results] = await Promise.all([
-      Promise.all(machines.map((machine) => connections.probeKernel(machine))),
-      ...voterRequests,
-    ])
+    const [ownResults, ...results] = await Promise.all([ownProbes, ...voterRequests])
     const reachedByVoters = new Set(results.flat())
     for (const [at, machine] of machines.entries()) {
       const { lastHeartbeatMs, bootId } = beforeProbe[at] ?? {}

@@ -9,6 +9,8 @@ import {
 } from '../../../../src/node/leader/liveness/kernel-probes.ts'
 
 const machine = machineId('a'.repeat(32))
+/** These probes end at once, so no timer has to fire. */
+const after = () => ({ cancel: () => undefined })
 
 /** The machine answers nothing for 20 s. Then it registers, and only afterwards sends a heartbeat. */
 async function pauseMsAfterSilence(nextBootId: string, electedMs = 0): Promise<number> {
@@ -17,7 +19,7 @@ async function pauseMsAfterSilence(nextBootId: string, electedMs = 0): Promise<n
   const bootIdentities = new BootIdentities(() => 3000)
   const store = { member: { status: () => ({ config: { voters: [] } }) }, knownMembers: () => [] }
   const probes = new KernelProbes({
-    context: { clock: { monotonicMs: () => nowMs }, store },
+    context: { clock: { monotonicMs: () => nowMs, after }, store },
     connections: { probeKernel: async () => false },
     table,
     bootIdentities,
@@ -52,12 +54,12 @@ t.test('the time before the election is no part of a pause', async (t) => {
   t.equal(await pauseMsAfterSilence('first', 400), 19_600)
 })
 
-t.test('machines that respond are probed again at 50 a second, all together', async (t) => {
+async function probesInTenSeconds(machines: number): Promise<number> {
   let nowMs = 0
   let count = 0
   const store = { member: { status: () => ({ config: { voters: [] } }) }, knownMembers: () => [] }
   const probes = new KernelProbes({
-    context: { clock: { monotonicMs: () => nowMs }, store },
+    context: { clock: { monotonicMs: () => nowMs, after }, store },
     connections: {
       probeKernel: async () => {
         count += 1
@@ -67,10 +69,18 @@ t.test('machines that respond are probed again at 50 a second, all together', as
     table: new HeartbeatTable(),
     bootIdentities: new BootIdentities(() => 3000),
   } as unknown as KernelProbesOptions)
-  const late = Array.from({ length: 100 }, (_, at) => machineId(String(at).padStart(32, 'a')))
+  const late = Array.from({ length: machines }, (_, at) => machineId(String(at).padStart(32, 'a')))
   for (; nowMs < 10_000; nowMs += 25) {
     probes.probe(new Set(late))
     await new Promise(setImmediate)
   }
-  t.equal(count, 500)
+  return count
+}
+
+t.test('machines that respond are probed again at 50 a second, all together', async (t) => {
+  t.equal(await probesInTenSeconds(100), 500)
+})
+
+t.test('a machine that responds gets one probe for each missing heartbeat', async (t) => {
+  t.equal(await probesInTenSeconds(1), 40)
 })
