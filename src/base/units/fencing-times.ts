@@ -10,6 +10,13 @@ export interface FencingTimes {
 
 /** Enough for an election among idle machines. */
 export const fencingTimeoutMsMin = 2000
+const fencingTimeoutMsMax = 3_600_000
+
+/** Why a file may not name this time, if it may not. */
+export const fencingTimeoutFault = (timeoutMs: number): string | undefined =>
+  timeoutMs < fencingTimeoutMsMin || timeoutMs > fencingTimeoutMsMax
+    ? 'expected a time from 2s to 1h'
+    : undefined
 
 /**
  * Busy voters need 1.3 s to notice a dead leader, and up to 2 s to elect another. A heartbeat that is lost after that

@@ -41,6 +41,8 @@ export function assignCopies(
     const policy = strictestPolicy(causes.map((each) => each.policy))
     if (policy === undefined) continue
     service.volumePolicy = policy
+    if (policy.failover !== undefined && namedVolumesOf(service).length > 0)
+      delete service.fencingTimeoutMs
     checkService(service, field, causes)
   }
 }
@@ -69,8 +71,11 @@ function checkService(service: ServicePlan, field: Field, causes: readonly Reque
       `it must stay on ${machine}. Use a label that several machines have`,
     )
   if (failsOver === undefined || namedVolumesOf(service).length === 0) return
-  if (field.get('x-fencing').text() === 'keep')
-    field.get('x-fencing').warnIfSet(`x-failover of the volume ${failsOver} needs fencing`)
+  const fencing = field.get('x-fencing')
+  if (fencing.isMapping)
+    fencing.get('after').warnIfSet(`x-failover of the volume ${failsOver} sets the time`)
+  else if (fencing.text() === 'keep')
+    fencing.warnIfSet(`x-failover of the volume ${failsOver} needs fencing`)
   if (update?.startsFirst !== true) return
   const order = field.get('deploy').get('update_config').get('order')
   order.error(

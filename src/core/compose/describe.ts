@@ -25,6 +25,7 @@ const composeKeys: Readonly<Record<string, string>> = {
   EndpointMode: 'deploy.endpoint_mode',
   ServicePort: 'ports',
   ServiceHost: 'x-hosts',
+  FencingTimeout: 'x-fencing.after',
   VolumeCopies: 'x-copies',
   VolumeCopyInterval: 'x-copy-interval',
   VolumeFailoverAfter: 'x-failover.after',

@@ -1,8 +1,27 @@
-/** `x-fencing: stop` gives services `Fencing=stop`. At the top level, the key sets the default for all services. */
+/**
+ * `x-fencing: stop` gives services `Fencing=stop`, and `x-fencing: { after: 30s }` also `FencingTimeout=`. At the top level,
+ * the key sets the default for all services.
+ */
+import { fencingTimeoutFault } from '../../base/units/fencing-times.ts'
 import type { ServicePlan } from './plan.ts'
+import { durationMs } from './process.ts'
 import type { Field } from './values.ts'
 
-const policyOf = (owner: Field) => owner.get('x-fencing').choice(['keep', 'stop'])
+function policyOf(owner: Field): 'keep' | 'stop' | undefined {
+  const fencing = owner.get('x-fencing')
+  return fencing.isMapping ? 'stop' : fencing.choice(['keep', 'stop'])
+}
+
+function timeoutMsOf(owner: Field): number | undefined {
+  const fencing = owner.get('x-fencing')
+  if (!fencing.isMapping) return undefined
+  const after = fencing.get('after')
+  fencing.rejectOtherKeys()
+  const timeoutMs = durationMs(after)
+  if (timeoutMs === undefined) return undefined
+  const fault = fencingTimeoutFault(timeoutMs)
+  return fault === undefined ? Math.round(timeoutMs) : after.error(fault)
+}
 
 /**
  * If one service of a group is fenced, the whole group is fenced. `groups` has the group of every service in the file,
@@ -14,6 +33,7 @@ export function assignFencing(
   groups: ReadonlyMap<string, string>,
 ): void {
   const defaultPolicy = policyOf(root)
+  const defaultTimeoutMs = timeoutMsOf(root)
   const fieldOf = (name: string): Field => root.get('services').get(name)
   for (const service of services) {
     const { name, group, replicas, update } = service
@@ -29,6 +49,10 @@ export function assignFencing(
     )
     if (cause === undefined) continue
     service.isFenced = true
+    // A group starts elsewhere only after its longest time, so an earlier stop would gain nothing.
+    const timeoutsMs = [name, ...members].flatMap((each) => timeoutMsOf(fieldOf(each)) ?? [])
+    const timeoutMs = timeoutsMs.length > 0 ? Math.max(...timeoutsMs) : defaultTimeoutMs
+    if (timeoutMs !== undefined) service.fencingTimeoutMs = timeoutMs
     if (policyOf(field) === 'keep')
       field.get('x-fencing').warnIfSet(`the service moves and stops together with ${cause}`)
     if (update?.startsFirst !== true) continue

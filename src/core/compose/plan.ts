@@ -120,6 +120,8 @@ export interface ServicePlan {
   replicasPerMachineMax?: number
   /** The unit file gets `Fencing=stop`. */
   isFenced?: true
+  /** Only with `isFenced`, if the file names a time, and no volume of the service fails over. */
+  fencingTimeoutMs?: number
   /** The policy of the group's volumes. The unit file has it only if the container mounts a named volume. */
   volumePolicy?: VolumePolicy
 }

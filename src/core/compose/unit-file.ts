@@ -171,7 +171,7 @@ function placementSection(
   return [
     ...(isGlobal ? ['Global=true'] : []),
     ...(group === undefined ? [] : [`Group=${group}`]),
-    ...(service.isFenced ? ['Fencing=stop'] : []),
+    ...fencingLines(service),
     ...volumePolicyLines(service),
     ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdsOf(machine)[0]}`]),
     ...[...labels].flatMap(pairsOf).map((pair) => `MachineMetadata=${pair}`),
@@ -193,12 +193,19 @@ function placementSection(
   ]
 }
 
+const time = (ms: number): string => (ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`)
+
+function fencingLines({ isFenced, fencingTimeoutMs }: ServicePlan): string[] {
+  if (!isFenced) return []
+  if (fencingTimeoutMs === undefined) return ['Fencing=stop']
+  return ['Fencing=stop', `FencingTimeout=${time(fencingTimeoutMs)}`]
+}
+
 function volumePolicyLines(service: ServicePlan): string[] {
   // A unit file does not count the volumes that are named after their machine.
   const hasVolume = namedVolumesOf(service).some((name) => !name.includes('.Node.'))
   if (service.volumePolicy === undefined || !hasVolume) return []
   const { copies, intervalMs, failover } = service.volumePolicy
-  const time = (ms: number): string => (ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`)
   return [
     `VolumeCopies=${copies}`,
     `VolumeCopyInterval=${time(intervalMs)}`,

@@ -73,3 +73,23 @@ t.test('x-fencing at the top level of an included file is refused', async (t) =>
   ])
   t.same(fenced(including('services: {db: {image: a, x-fencing: stop}}')), ['db'])
 })
+
+t.test('x-fencing names a time, and a group gets its longest one', async (t) => {
+  const text = `x-fencing: {after: 1m}\nservices:
+    db: {image: a, x-fencing: {after: 30s}, volumes: ["data:/d"]}
+    backup: {image: a, x-fencing: {after: 5s}, volumes: ["data:/d"]}
+    web: {image: a}\nvolumes: {data: {}}`
+  const times = ({ plan, unitFile }: Outcome) =>
+    plan.services.map(({ name }) => /\nFencingTimeout=(.*)/.exec(unitFile(name))?.[1])
+  t.same(fenced(compose(text, { spread: true })), ['db', 'backup', 'web'])
+  t.same(times(compose(text, { spread: true })), ['30s', '30s', '60s'])
+  t.same(times(compose(text, { spread: true, services: ['backup'] })), ['30s'])
+  t.same(times(composeWeb('x-fencing: stop')), [undefined])
+
+  const failsOver = compose(text.replace('{}', '{x-failover: true}'), { spread: true })
+  t.same([failsOver.errors, times(failsOver)], [[], [undefined, undefined, '60s']])
+  t.match(failsOver.warnings.join(), /db.x-fencing.after: this has no effect: x-failover/)
+
+  t.match(composeWeb('x-fencing: {after: 1s}').errors, [/after: expected a time from 2s to 1h/])
+  t.match(composeWeb('x-fencing: {afer: 5s}').errors, [/did you mean after/])
+})

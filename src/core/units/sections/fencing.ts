@@ -1,7 +1,7 @@
 /** The keys of `[X-Fleet]` that state what happens to a unit when its machine is partitioned from the cluster. */
 import {
   defaultFencingTimeoutMs,
-  fencingTimeoutMsMin,
+  fencingTimeoutFault,
   timesForFailover,
 } from '../../../base/units/fencing-times.ts'
 import type { Report } from '../syntax/diagnostics.ts'
@@ -21,7 +21,6 @@ export const fencingKeys: readonly string[] = ['Fencing', 'FencingTimeout', 'Fen
  * grace period is over.
  */
 const graceMsMax = 60_000
-const timeoutMsMax = 3_600_000
 
 export function readFencing(
   options: readonly LocatedOption[],
@@ -75,9 +74,9 @@ function readTimeout(
   const refuse = (reason: string): void =>
     report(option.line, valueFault(option.name, `${option.value}: ${reason}`))
   const timeoutMs = Math.round(parseTimeSpan(option.value) ?? 0)
+  const fault = fencingTimeoutFault(timeoutMs)
   if (failsOver) refuse('the time follows from VolumeFailoverAfter=. Remove the line')
-  else if (timeoutMs < fencingTimeoutMsMin || timeoutMs > timeoutMsMax)
-    refuse('expected a time from 2s to 1h')
+  else if (fault !== undefined) refuse(fault)
   return timeoutMs
 }
 
