@@ -43,12 +43,7 @@ import {
   markEngineDown,
 } from './history.ts'
 import { unmetCondition } from './start-conditions.ts'
-import {
-  addressesOf,
-  healthyContainerStartMs,
-  oldContainerOf,
-  servingOldContainer,
-} from './start-first.ts'
+import { addressesOf, oldContainerOf, servingOldContainer, takeOverTimeMs } from './start-first.ts'
 import {
   countsAsRestart,
   finalStateDelayMs,
@@ -340,7 +335,7 @@ function startBesideOldContainer(
 ): Decision | undefined {
   const rules = localUnits.rules.get(view.name)
   const oldContainer = servingOldContainer(view, rules)
-  const takeOverAtMs = healthyContainerStartMs(view) + (rules?.update?.delayMs ?? Infinity)
+  const takeOverAtMs = takeOverTimeMs(view, rules)
   if (oldContainer === undefined || takeOverAtMs <= nowMs) return undefined
   const alone = { ...view, containers: view.containers.filter((each) => each !== oldContainer) }
   const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)

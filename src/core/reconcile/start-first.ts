@@ -1,6 +1,7 @@
 /**
  * `UpdateOrder=start-first`: the old container keeps running, and keeps its traffic, until the new one is
- * healthy and has run for `UpdateDelay=`. If that never happens, the old container never stops.
+ * healthy and has run for `UpdateDelay=`. If that never happens, the old container never stops. Once another replica
+ * has proved the version, a health check can replace the delay.
  */
 import { exposedPortsMax } from '../../base/protocols/docker-api.ts'
 import { isReady, isRunning, type OwnedContainer, type UnitView } from './history.ts'
@@ -70,6 +71,14 @@ export function addressesOf(
   })
 }
 
-/** The start time of the unit's healthy container. Infinity if there is none, even if the unit has completed. */
-export const healthyContainerStartMs = ({ current, history }: UnitView): number =>
-  current !== undefined && isReady(current) ? (history?.running?.sinceMs ?? Infinity) : Infinity
+/** When the new container replaces the old one. Infinity while it is not healthy, even if the unit has completed. */
+export function takeOverTimeMs(
+  { current, history }: UnitView,
+  rules: UnitRules | undefined,
+): number {
+  if (current === undefined || !isReady(current)) return Infinity
+  if (history?.running === undefined || rules?.update === undefined) return Infinity
+  const skipsDelay =
+    rules.skipsDelay === true && current.health?.status === 'healthy' && history.restarts === 0
+  return history.running.sinceMs + (skipsDelay ? 0 : rules.update.delayMs)
+}

@@ -30,6 +30,8 @@ export interface UnitRules {
   readonly startConditions?: readonly StartCondition[]
   /** If undefined, all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
+  /** From the unit's turn: another replica has proved this version. */
+  readonly skipsDelay?: boolean
   /** With `cluster`, only the leader enforces `startConditions` (`DesiredUnit.hold`). */
   readonly orderScope?: OrderScope
   /** The required settings of each network that the unit creates, by network name. */

@@ -110,9 +110,10 @@ const hasPassed = (replica: Replica, { delayMs }: Turn, watch: Stopwatch): boole
 function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
   const { turn, rules, change, isDisplaced } = replica
   if (turn === undefined || !isLaunched(replica) || hasFinished(replica)) return false
-  // With start-first, the agent has waited for the delay before it reports the new container as ready.
-  const hasWaited = change !== undefined || (rules.update?.startsFirst === true && !isDisplaced)
-  return !isReadyFor(replica, hasWaited || skipsDelay(replica) ? 0 : turn.delayMs, watch)
+  // With start-first, the agent has waited as long as necessary before it reports the new container as ready. But an old
+  // container on another machine runs for the whole delay, and only `parallelism` replicas may run twice.
+  const needsNoDelay = rules.update?.startsFirst === true ? !isDisplaced : skipsDelay(replica)
+  return !isReadyFor(replica, change !== undefined || needsNoDelay ? 0 : turn.delayMs, watch)
 }
 
 /** The replica keeps its `turn` for the whole delay anyway, so a failure in that time still fails the update. */
@@ -328,7 +329,7 @@ const provenHash = ({ pointer, condition, isOnTrial }: TimedReplica): string | u
 
 function turnOf(
   { turn, pointer, wanted, servesOn, change, rules, mayMove }: Replica,
-  { delayMs, monitorMs, hasDefaultTimes, startsFirst }: UpdateRule,
+  { delayMs, monitorMs, hasDefaultTimes }: UpdateRule,
   { replicas, isAwaited }: TurnInput,
 ): Turn {
   const isLongRunning =
@@ -344,7 +345,7 @@ function turnOf(
     delayMs,
     monitorMs,
     ...(mayMove && rules.task === undefined && { mayMove }),
-    ...(hasDefaultTimes && !startsFirst && isProven && { skipsDelay: true }),
+    ...(hasDefaultTimes && isProven && { skipsDelay: true }),
     ...(isLongRunning && { mustRun: true }),
     ...(hasNewSecret && { hasNewSecret }),
   }

@@ -262,7 +262,7 @@ export class PlacedUnits implements RangeCopy {
         hash,
         fileState: {
           kind: 'ready',
-          rules: rulesOf(spec),
+          rules: { ...rulesOf(spec), skipsDelay: record.turn?.skipsDelay === true },
         },
         spec,
         unitRevision,

@@ -65,7 +65,7 @@ const turnSchema = Type.Object({
   hasNewSecret: Type.Optional(Type.Literal(true)),
   /** The old container was ready and had no volume, so the scheduler may move the unit to spread its service. */
   mayMove: Type.Optional(Type.Literal(true)),
-  /** Another replica has proved this version, so the next unit need only wait for this one's health check. */
+  /** Another replica has proved this version, so the next unit and the old container wait only for the health check. */
   skipsDelay: Type.Optional(Type.Literal(true)),
   /** The next unit gets its turn when the new container has been ready for this long. */
   delayMs: timeMs,
