@@ -105,6 +105,8 @@ export class SimulatedNetwork {
   readonly counts = { lost: 0, repeated: 0, overtaken: 0 }
   /** What each host has written to its streams, and how many it has tried to open. */
   readonly sent = new Map<string, { bytes: number; connections: number }>()
+  /** Sees each write to a stream. */
+  onWrite: ((host: string, bytes: Uint8Array) => void) | undefined
   readonly defaultQuality: PathQuality
   readonly #hosts = new Map<string, NetworkHost>()
   readonly #healListeners = new Set<() => void>()

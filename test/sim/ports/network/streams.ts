@@ -433,6 +433,7 @@ class StreamEnd implements Stream {
   write(bytes: Uint8Array): void {
     if (this.#state !== 'open') return
     this.#network.sentBy(this.#host).bytes += bytes.length
+    this.#network.onWrite?.(this.#host, bytes)
     this.#pipe?.send({ kind: 'data', bytes })
     if (this.bufferedBytes > 0) this.#mustReportDrain = true
   }
