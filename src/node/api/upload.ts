@@ -1,6 +1,5 @@
 /** Reads an upload so that the client receives the error, even if the upload is refused in the middle. */
 import { isJangadaError } from '../../base/errors.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
 
 /**
  * Passes the chunks to `use`. If `use` rejects, reads and discards up to `restBytesMax` further bytes. If the
@@ -30,21 +29,5 @@ async function discard(source: AsyncIterator<Uint8Array>, bytesMax: number): Pro
     const next = await source.next()
     if (next.done === true) return
     bytes += next.value.length
-  }
-}
-
-const leaderWaitMs = 30_000
-const leaderPollMs = 500
-
-/** Repeats `step` while the cluster has no leader. If the request failed, the client would have to send its file again. */
-export async function afterUpload<T>(clock: Clock, step: () => Promise<T>): Promise<T> {
-  const deadlineMs = clock.monotonicMs() + leaderWaitMs
-  for (;;) {
-    try {
-      return await step()
-    } catch (error) {
-      if (!isJangadaError(error, 'JGD_NO_QUORUM') || clock.monotonicMs() >= deadlineMs) throw error
-    }
-    await sleep(clock, leaderPollMs)
   }
 }

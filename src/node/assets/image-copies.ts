@@ -26,6 +26,7 @@ import { follow } from '../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
+import { afterUpload } from './after-upload.ts'
 import type { Assets, StoredImage } from './assets.ts'
 import { readImageRecord } from './image-record.ts'
 
@@ -136,7 +137,7 @@ export class ImageCopies {
 
   /**
    * Imports an image into the cluster. `name` replaces the name in its manifest. Rejects like `Assets.importImage`, or
-   * with JGD_NO_QUORUM when the image's record cannot be written to the store yet. This node then writes the record
+   * with JGD_NO_QUORUM when no leader is elected in time for the image's record. This node then writes the record
    * later.
    */
   async import(
@@ -147,7 +148,8 @@ export class ImageCopies {
     const image = await this.#options.assets.importImage(archive, sha256, { name })
     this.#follow()
     try {
-      await this.#publish(image, { replacesNewer: true })
+      const publish = () => this.#publish(image, { replacesNewer: true })
+      await afterUpload(this.#options.clock, publish, { isIdempotent: true })
     } catch (error) {
       if (!isJangadaError(error)) throw error
       throw new JangadaError(error.code, `only this node has the image: ${error.message}`, {

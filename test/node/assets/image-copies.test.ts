@@ -1,6 +1,6 @@
 /** Tests one boot node with a simulated clock. `node/assets/system-images.sim.test.ts` tests copies between nodes. */
 import t from 'tap'
-import { JangadaError } from '../../../src/base/errors.ts'
+import { type ErrorCode, JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { keepUnusedMs } from '../../../src/core/netboot/boot-files.ts'
@@ -27,7 +27,7 @@ async function* archive(): AsyncGenerator<Uint8Array> {
   yield image.archive
 }
 
-async function startNode() {
+async function startNode(failure: ErrorCode = 'JGD_NO_QUORUM') {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random)
   const clock = new SimulatedClock(time, random)
@@ -52,7 +52,7 @@ async function startNode() {
         return access.range(request, consistency)
       },
       transact: async (transaction: Transaction) => {
-        if (!hasQuorum) throw new JangadaError('JGD_NO_QUORUM', 'no quorum answers')
+        if (!hasQuorum) throw new JangadaError(failure, 'no quorum answers')
         return access.transact(transaction)
       },
       view: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'not needed')),
@@ -104,11 +104,21 @@ t.test('a node that is not a boot node can be told to store all images', async (
   t.equal((await assets.files.list()).length, 3)
 })
 
+t.test('an import waits through an election, so an upgrade needs no second upload', async (t) => {
+  for (const failure of ['JGD_NO_QUORUM', 'JGD_OUTCOME_UNKNOWN'] as const) {
+    const { copies, isListed, setQuorum, time } = await startNode(failure)
+    setQuorum(false)
+    time.after(8000, () => setQuorum(true))
+    await t.resolves(time.runUntilSettled(copies.import(archive(), image.sha256), 10_000), failure)
+    t.ok(isListed())
+  }
+})
+
 t.test('an image that was imported without a quorum is recorded in the store later', async (t) => {
   const { assets, copies, isListed, setQuorum, time } = await startNode()
   setQuorum(false)
   const refused = copies.import(archive(), image.sha256)
-  await t.rejects(time.runUntilSettled(refused, 1000), {
+  await t.rejects(time.runUntilSettled(refused, 31_000), {
     code: 'JGD_NO_QUORUM',
     hint: /do not import it again/,
   })

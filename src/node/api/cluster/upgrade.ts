@@ -80,7 +80,7 @@ import { badRequest } from '../errors.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
-import { afterUpload } from '../upload.ts'
+import { afterUpload } from '../../assets/after-upload.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3
