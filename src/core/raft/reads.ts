@@ -12,9 +12,6 @@ import type { Read } from './reads-table.ts'
 import type { RaftState } from './state.ts'
 import type { HeartbeatResponse, ReadId, ReadRequest, ReadResponse } from './types.ts'
 
-/** How long a follower waits for the leader's response, in election timeouts. */
-const forwardTimeoutFactor = 2
-
 export function readIndex(state: RaftState, readId: ReadId): void {
   const { reads } = state
   if (reads.full) fail(state, readId)
@@ -114,7 +111,7 @@ export function failReads(state: RaftState): void {
  * Fails the forwarded reads that have waited too long, because the request or the response may have been lost.
  */
 export function expireReads(state: RaftState): void {
-  const timeoutMs = forwardTimeoutFactor * state.electionTimeoutMs
+  const timeoutMs = state.options.forwardedReadTimeoutMs
   for (const readId of state.reads.expireForwarded(state.nowMs - timeoutMs)) fail(state, readId)
 }
 

@@ -533,6 +533,8 @@ export interface RaftConfig {
   readonly maxApplyingBytes: number
   /** The limit for the number of pending reads on this member. Further reads fail immediately. */
   readonly maxPendingReads: number
+  /** How long a follower waits for its leader to confirm a read. Safety does not depend on it. */
+  readonly forwardedReadTimeoutMs: number
   readonly trace?: TraceSink
 }
 

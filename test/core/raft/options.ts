@@ -26,5 +26,6 @@ export const raftOptions = (
   maxUncommittedBytes: 16 << 20,
   maxApplyingBytes: 4 << 20,
   maxPendingReads: 1024,
+  forwardedReadTimeoutMs: 300,
   ...changes,
 })

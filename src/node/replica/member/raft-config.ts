@@ -1,6 +1,7 @@
 /** The production settings of the Raft core. */
 import type { MemberId } from '../../../base/ids.ts'
 import type { RaftConfig, Timers } from '../../../core/raft/types.ts'
+import { readTimeoutMs } from './reads.ts'
 
 /** A timeout is late by at most one tick, which is less than a tenth of the shortest election timeout. */
 export const tickMs = 10
@@ -90,4 +91,5 @@ export const raftConfig = (id: MemberId): RaftConfig => ({
   maxUncommittedBytes: 64 * mebibyte,
   maxApplyingBytes: 16 * mebibyte,
   maxPendingReads: 4096,
+  forwardedReadTimeoutMs: readTimeoutMs,
 })

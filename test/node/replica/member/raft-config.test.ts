@@ -29,6 +29,18 @@ t.test('a leader whose clock stands still answers no read without the other memb
   t.equal(cluster.safety.readsAnswered, 0)
 })
 
+t.test('a follower accepts a late confirmation for as long as its read waits', async (t) => {
+  const cluster = new Cluster(new SeededRandom(1), 3, options)
+  const leader = cluster.elect()
+  cluster.read(cluster.members.values().find((member) => member !== leader)!)
+  const delayed = cluster.wire.splice(0)
+  cluster.runFor(2900)
+  t.equal(cluster.safety.readsAnswered, 0)
+  cluster.wire.push(...delayed)
+  cluster.settle()
+  t.equal(cluster.safety.readsAnswered, 1)
+})
+
 t.test('Raft uses the production options, not the options for the etcd test scripts', (t) => {
   t.match(options, {
     preVote: true,
