@@ -4,6 +4,7 @@
  * unit replaces it, or if the store already has the same state. So although agents repeat their reports, a
  * cluster at rest writes nothing.
  */
+import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
@@ -16,10 +17,12 @@ import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
 
 /**
- * Each batch wakes the controllers, and what they write reaches the agents. So the pause after a batch grows with its size:
- * it stays short up to 50 changes a second, and becomes long beyond that. A full batch could not be larger, so its pause is short.
+ * Each batch wakes the controllers, and what they write reaches the agents. So a long stream of changes gets the
+ * long pause. A full batch could not be larger, so its pause is short.
  */
-const pauseMs = { min: 50, max: 300, perChange: 20 }
+const pauseMs = { short: 50, long: 300 }
+/** Up to these limits, as in a failover or a small deployment, the pause stays short. */
+const quickChanges = { perSecond: 50, burst: 150 }
 /** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
 const batchBytesMax = 1_048_576
 /** While this many reports wait, further ones are refused. */
@@ -41,6 +44,7 @@ export class UnitStates {
     readonly stored: PromiseWithResolvers<void>
   }>()
   readonly #runner: Runner
+  readonly #quickChanges: TokenBucket
   #isScheduled = false
   /** The keys of the batch that is being written. */
   #writing: ReadonlySet<string> | undefined
@@ -50,6 +54,8 @@ export class UnitStates {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
+    const { perSecond, burst } = quickChanges
+    this.#quickChanges = new TokenBucket(perSecond, burst, context.clock.monotonicMs())
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#write() })
     leaderTerm.signal.addEventListener('abort', () => this.#rejectCallers(notLeaderError()))
   }
@@ -135,8 +141,9 @@ export class UnitStates {
     }
     // A small batch that wrote nothing causes no pause. It was cheap, and must not delay the next change.
     if (then.length > 0 || isFull) {
-      this.#pausedUntilMs =
-        this.#context.clock.monotonicMs() + (isFull ? pauseMs.min : pauseMsAfter(then.length))
+      const nowMs = this.#context.clock.monotonicMs()
+      const isQuick = isFull || then.every(() => this.#quickChanges.take(nowMs))
+      this.#pausedUntilMs = nowMs + (isQuick ? pauseMs.short : pauseMs.long)
     }
     this.#writing = undefined
     this.#schedule()
@@ -168,9 +175,6 @@ export class UnitStates {
     return this.#context.store.member.store.get(key)?.value
   }
 }
-
-const pauseMsAfter = (changes: number): number =>
-  Math.min(Math.max(pauseMs.min, changes * pauseMs.perChange), pauseMs.max)
 
 const unitOf = (report: UnitReport): string =>
   report.kind === 'gone' ? report.unit : report.state.unit

@@ -54,6 +54,7 @@ t.test(
       }
       return batches
     }
+    t.ok((await batchesOf(200, 5)) >= 15, 'a short burst does not wait')
     t.ok((await batchesOf(1000, 5)) <= 20)
     await batchesOf(10, 100)
     t.equal(await batchesOf(10, 100), 10)
