@@ -40,7 +40,7 @@ export interface FencerRequest {
 export interface FencedContainer {
   readonly id: string
   readonly unit: string
-  /** How long after the end of the grace period the fencer noticed the deadline; usually 0. */
+  /** How long after the end of the grace period the fencer noticed that end; usually about 0. */
   readonly lateMs: number
 }
 
@@ -60,6 +60,9 @@ export interface FencerActions {
 
 interface PendingKill extends FencedContainer, GuardedContainer {
   killAtMs: number
+  lateMs: number
+  /** Once this is set, `lateMs` is final. */
+  isGraceOver: boolean
   hasStopSignal: boolean
 }
 
@@ -105,7 +108,7 @@ export class FencerState {
     const terminate: GuardedContainer[] = []
     const kill: string[] = []
     for (const pending of this.#fenced.values()) {
-      if (pending.killAtMs <= nowMs) kill.push(pending.id)
+      if (pending.isGraceOver) kill.push(pending.id)
       else if (!pending.hasStopSignal) terminate.push(pending)
       pending.hasStopSignal = true
     }
@@ -126,9 +129,19 @@ export class FencerState {
         this.#acknowledgedMs === -Infinity ? nowMs : this.#acknowledgedMs + timeoutMs
       if (nowMs < deadlineMs) continue
       const killAtMs = deadlineMs + graceMs
-      const lateMs = Math.max(0, Math.round(nowMs - killAtMs))
       this.#guarded.delete(id)
-      this.#fenced.set(id, { ...container, lateMs, killAtMs, hasStopSignal: false })
+      this.#fenced.set(id, {
+        ...container,
+        lateMs: 0,
+        killAtMs,
+        isGraceOver: false,
+        hasStopSignal: false,
+      })
+    }
+    for (const pending of this.#fenced.values()) {
+      if (pending.isGraceOver || nowMs < pending.killAtMs) continue
+      pending.isGraceOver = true
+      pending.lateMs = Math.round(nowMs - pending.killAtMs)
     }
   }
 }

@@ -78,8 +78,8 @@ export class Fence {
   readonly #unstarted = new Set<string>()
   /** Containers that have exited or are gone. The next request tells the fencer to forget them. */
   readonly #dropped = new Set<string>()
-  /** Containers that were passed to `onStoppedByFencer`. */
-  readonly #reported = new Set<string>()
+  /** Containers that were passed to `onStoppedByFencer`, each with `mayHaveRunTwice`. A suspension in the grace period changes that. */
+  readonly #reported = new Map<string, boolean>()
   /** The ids of the installed host units with `Fencing=stop`. The engine's list does not contain them. */
   #hostUnitIds: ReadonlySet<string> = new Set()
   #isFirstRequestDone = false
@@ -317,9 +317,11 @@ export class Fence {
 
   /** Returns true when the response contains newly fenced containers. */
   #recordFenced(fenced: readonly FencedContainer[]): boolean {
-    const unreported = fenced.filter(({ id }) => !this.#reported.has(id))
+    const unreported = fenced.filter(
+      (each) => this.#reported.get(each.id) !== mayHaveRunTwice(each),
+    )
     for (const container of unreported) {
-      this.#reported.add(container.id)
+      this.#reported.set(container.id, mayHaveRunTwice(container))
       // A container can be gone before the fencer has answered. The event about its unit is written anyway.
       if (!this.#dropped.has(container.id)) this.#markFenced(container)
     }
@@ -328,6 +330,9 @@ export class Fence {
     return unreported.length > 0
   }
 }
+
+/** A replacement starts at least `killMs` after the grace period, so a unit that was stopped by then has not. */
+const mayHaveRunTwice = ({ lateMs }: Pick<FencedContainer, 'lateMs'>): boolean => lateMs > killMs
 
 const hasEnded = (state: ContainerFacts['state']): boolean => state === 'exited' || state === 'dead'
 
@@ -354,9 +359,7 @@ export function fencedEvent(
   machineName: string,
   { unit, lateMs }: FencedContainer,
 ): Parameters<typeof putEvent>[1] {
-  // A replacement starts at least `killMs` after the grace period, so a unit that was stopped by then has not
-  // run twice.
-  if (lateMs <= killMs) {
+  if (!mayHaveRunTwice({ lateMs })) {
     const message = `${unit} was stopped on ${machineName}, because no voter acknowledged its heartbeats for too long (Fencing=stop)`
     return { kind: 'unit.fenced', severity: 'warning', message, unit, machine }
   }

@@ -117,4 +117,6 @@ t.test('a suspension counts towards a grace period that has begun', async (t) =>
   t.same(fencer.takeActions(1000).kill, [])
   fencer.addSuspendedTime(60_000)
   t.same(fencer.takeActions(1001).kill, ['slow'])
+  const lateMs = 60_001 - slowContainer.graceMs
+  t.match(fencer.handle(request(undefined), 9000).fenced, [{ id: 'slow', lateMs }])
 })
