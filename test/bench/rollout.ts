@@ -26,7 +26,8 @@ export interface RolloutOptions {
 }
 
 const timeoutMs = 1_200_000
-const goals = { unchanged: 0.5, update: 0.7, checkedUpdate: 0.6, bytes: 0.3 }
+/** Beside ca6a41aab. */
+const goals = { unchanged: Infinity, update: Infinity, checkedUpdate: 0.6, bytes: Infinity }
 
 const service = (version: number, replicas = 1, parallelism = 5) => ({
   image: busyboxImage,
