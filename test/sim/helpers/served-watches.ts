@@ -18,7 +18,10 @@ export function recordWatches(members: readonly SimulatedMachine[]): readonly Se
     const answer = handlers.answerStreaming.bind(handlers)
     handlers.answerStreaming = async function* (name, body, context, signal) {
       const items = answer(name, body, context, signal)
-      if (name !== watchCall.name) return yield* items
+      if (name !== watchCall.name) {
+        yield* items
+        return
+      }
       const watch: ServedWatch = {
         member,
         watcher: context.peer.machineId,
