@@ -116,7 +116,7 @@ function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
   return !isReadyFor(replica, change !== undefined || needsNoDelay ? 0 : turn.delayMs, watch)
 }
 
-/** The replica keeps its `turn` for the whole delay anyway, so a failure in that time still fails the update. */
+/** The replica keeps its `turn` for the whole delay anyway, so a failure in that time still counts. */
 const skipsDelay = ({ turn, condition, restartedMs }: Replica): boolean =>
   turn?.skipsDelay === true &&
   condition.kind === 'ready' &&

@@ -145,8 +145,11 @@ function clusterProblems({ stale, store, machines, addresses }: Report): string[
       (machine) =>
         `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${shellSafeMachineName(machine)} --force"`,
     ),
-    ...ready.flatMap(({ name, conditions }) =>
-      conditions.map(({ type, status: value, reason }) => `${name}: ${type}=${value} (${reason})`),
+    ...ready.flatMap((machine) =>
+      machine.conditions.map(
+        ({ type, status: value, reason }) =>
+          `${machine.name}: ${type}=${value} (${reason}); see jangada machine show ${shellSafeMachineName(machine)}`,
+      ),
     ),
   ]
 }

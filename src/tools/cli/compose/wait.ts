@@ -49,11 +49,17 @@ export interface Rollout {
 
 type Status = ProjectRow['services'][number]
 
-/** Prints each line once, and measures the time without progress. */
+const keyOf = (line: string): string =>
+  line.replace(/(?<=: \D).*/s, (text) => text.replaceAll(/[\d.]+/g, ''))
+const subjectOf = (line: string): string => line.slice(0, line.indexOf(': '))
+
+/** Prints each line once, and again after something new about its subject, so that a recovery shows. Measures the time without progress. */
 class Progress {
   readonly #args: WaitArguments
   /** The printed lines, without the numbers in their reasons. A pull or a restart loop would print many similar lines. */
   readonly #printed = new Set<string>()
+  /** The part of `#printed` that something new has replaced. */
+  readonly #outdated = new Set<string>()
   #last = ''
   #changedMs: number
 
@@ -66,9 +72,15 @@ class Progress {
     const { environment, json } = this.#args
     if (lines.join() !== this.#last) this.#changedMs = environment.monotonicMs()
     this.#last = lines.join()
-    for (const line of json ? [] : lines) {
-      const key = line.replace(/(?<=: \D).*/s, (text) => text.replaceAll(/[\d.]+/g, ''))
-      if (!this.#printed.has(key)) environment.stderr(`${line}\n`)
+    if (json) return
+    const current = new Map(lines.map((line) => [keyOf(line), line]))
+    const news = new Set(
+      [...current.keys()].filter((key) => !this.#printed.has(key)).map(subjectOf),
+    )
+    for (const key of this.#printed)
+      if (news.has(subjectOf(key)) && !current.has(key)) this.#outdated.add(key)
+    for (const [key, line] of current) {
+      if (this.#outdated.delete(key) || !this.#printed.has(key)) environment.stderr(`${line}\n`)
       this.#printed.add(key)
     }
   }
