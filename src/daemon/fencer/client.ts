@@ -57,11 +57,8 @@ export class FencerClient implements Fencer {
     drop,
   }: Parameters<Fencer['send']>[0]): Promise<FencerResponse> {
     const socket = await this.#connect()
-    // Convert the time from the agent's clock, which starts with its process, to the kernel's clock, which the
-    // fencer shares.
-    const shiftMs = kernelMonotonicMs() - this.#clock.monotonicMs()
     const request = {
-      acknowledgedMs: acknowledgedMs === undefined ? undefined : acknowledgedMs + shiftMs,
+      acknowledgedMs: acknowledgedMs === undefined ? undefined : this.#toKernelMs(acknowledgedMs),
       guard,
       drop,
     }
@@ -81,6 +78,17 @@ export class FencerClient implements Fencer {
       timer.cancel()
       this.#pendingRequests.delete(number)
     }
+  }
+
+  async extendIfRunning(acknowledgedMs: number): Promise<void> {
+    const socket = await this.#connectSocket().catch(() => undefined)
+    const request = { acknowledgedMs: this.#toKernelMs(acknowledgedMs), guard: [], drop: [] }
+    socket?.end(encodeRequest({ number: 0, request }), () => socket.destroy())
+  }
+
+  /** The agent's clock starts with its process. The fencer shares only the kernel's. */
+  #toKernelMs(ms: number): number {
+    return ms + kernelMonotonicMs() - this.#clock.monotonicMs()
   }
 
   /** Calls `fire` after `delayMs`. Starts over if the machine was suspended meanwhile. */

@@ -82,6 +82,7 @@ export class Fence {
   readonly #reported = new Map<string, boolean>()
   /** The ids of the installed host units with `Fencing=stop`. The engine's list does not contain them. */
   #hostUnitIds: ReadonlySet<string> = new Set()
+  #hasListed = false
   #isFirstRequestDone = false
   readonly #requestTask = new CoalescedTask(() => this.#sendRequestSafely())
   readonly #createdMs: number
@@ -108,6 +109,8 @@ export class Fence {
     this.#checkDeadline()
     this.#acknowledgedMs = Math.max(this.#acknowledgedMs, sentMs)
     if (this.#guarded.size > 0) this.#requestTask.request()
+    // The fencer may guard containers of the previous agent. They must not depend on how soon the engine lists them.
+    else if (!this.#hasListed) void this.#options.fencer.extendIfRunning(this.#acknowledgedMs)
   }
 
   /**
@@ -116,6 +119,7 @@ export class Fence {
    */
   updateContainers(containers: readonly ContainerFacts[]): boolean {
     this.#checkDeadline()
+    this.#hasListed = true
     const containersById = new Map(containers.map((each) => [each.id, each]))
     let hasUnitsWithFencing = false
     for (const container of containers) {

@@ -32,4 +32,6 @@ export interface Fencer {
       readonly lateMs: number
     }[]
   }>
+  /** Moves the deadlines of a fencer that runs already, if there is one. It starts none, and never rejects. */
+  extendIfRunning(acknowledgedMs: number): Promise<void>
 }

@@ -98,9 +98,10 @@ t.test(
     const secondAgent = new FencerClient(socketFile, agentClock)
     const response = await secondAgent.send({ acknowledgedMs: undefined, guard: [], drop: [] })
     t.match(response, { guarded: 1, fenced: [] }, 'another agent connects to the same fencer')
+    await secondAgent.extendIfRunning(acknowledgedMs + 1500)
     t.equal(child.exitCode ?? child.signalCode, null)
     await waitFor('the process is killed', () => child.signalCode === 'SIGKILL')
-    t.ok(clock.monotonicMs() >= acknowledgedMs + 3000)
+    t.ok(clock.monotonicMs() >= acknowledgedMs + 4500)
     const { fenced } = await secondAgent.send({
       acknowledgedMs: acknowledgedMs + 60_000,
       guard,

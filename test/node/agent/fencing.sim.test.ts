@@ -309,6 +309,18 @@ t.test('restarting all agents while a voter is off does not stop the unit', asyn
   t.ok(isTheSame, 'the same container still runs')
 })
 
+t.test('a restart of the node does not stop the unit while the engine is slow', async (t) => {
+  const { cluster, original } = await startWithUnits()
+  original.crash()
+  original.engine.list = () => new Promise(() => undefined)
+  original.start()
+  await cluster.runFor(longMs)
+  t.equal(original.fencer.kills, 0)
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  t.equal(original.fencer.kills, 1)
+})
+
 t.test('if agent and fencer crash together, the restarted agent stops the unit', async (t) => {
   const { cluster, original } = await startWithUnits()
   const [originalContainer] = original.engine.running.filter(

@@ -52,7 +52,10 @@ export const realAgent = (
     clusterId: clusterId('c'.repeat(32)),
     containers: dockerContainers({ socketPath: engineSocket(initPid) }),
     disk: new SimulatedDisk(new SeededRandom(1)).mount(),
-    fencer: { send: () => Promise.reject(new Error('no fencer')) },
+    fencer: {
+      send: () => Promise.reject(new Error('no fencer')),
+      extendIfRunning: async () => undefined,
+    },
     clock: deps.clock,
     entropy: kernelEntropy(),
     host: systemHost(),

@@ -49,6 +49,13 @@ export class SimulatedFencer {
     isAlive = (): boolean => true,
   ): Fencer {
     return {
+      extendIfRunning: async (sentMs) => {
+        const nowMs = this.#clock.monotonicMs()
+        if (!isAlive() || this.#state.nextActionMs(nowMs) === undefined) return
+        const acknowledgedMs = nowMs + sentMs - clock.monotonicMs()
+        this.#state.handle({ acknowledgedMs, guard: [], drop: [] }, nowMs)
+        this.#applyDeadline()
+      },
       send: async ({ acknowledgedMs, guard, drop }) => {
         const offsetMs =
           acknowledgedMs === undefined ? undefined : acknowledgedMs - clock.monotonicMs()
