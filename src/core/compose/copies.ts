@@ -41,10 +41,16 @@ export function assignCopies(
     const policy = strictestPolicy(causes.map((each) => each.policy))
     if (policy === undefined) continue
     service.volumePolicy = policy
-    if (policy.failover !== undefined && namedVolumesOf(service).length > 0)
-      delete service.fencingTimeoutMs
+    if (policy.failover !== undefined) limitFencing(service, policy.failover.afterMs)
     checkService(service, field, causes)
   }
+}
+
+/** A failover sets the time of the services with volumes. It also waits for the others of their group. */
+function limitFencing(service: ServicePlan, failoverMs: number): void {
+  if (service.fencingTimeoutMs === undefined) return
+  if (namedVolumesOf(service).length > 0) delete service.fencingTimeoutMs
+  else service.fencingTimeoutMs = Math.min(service.fencingTimeoutMs, failoverMs)
 }
 
 function checkService(service: ServicePlan, field: Field, causes: readonly Request[]): void {

@@ -50,9 +50,10 @@ export function assignFencing(
     if (cause === undefined) continue
     service.isFenced = true
     // A group starts elsewhere only after its longest time, so an earlier stop would gain nothing.
-    const timeoutsMs = [name, ...members].flatMap((each) => timeoutMsOf(fieldOf(each)) ?? [])
-    const timeoutMs = timeoutsMs.length > 0 ? Math.max(...timeoutsMs) : defaultTimeoutMs
-    if (timeoutMs !== undefined) service.fencingTimeoutMs = timeoutMs
+    const timeoutsMs = [name, ...members].flatMap(
+      (each) => timeoutMsOf(fieldOf(each)) ?? defaultTimeoutMs ?? [],
+    )
+    if (timeoutsMs.length > 0) service.fencingTimeoutMs = Math.max(...timeoutsMs)
     if (policyOf(field) === 'keep')
       field.get('x-fencing').warnIfSet(`the service moves and stops together with ${cause}`)
     if (update?.startsFirst !== true) continue

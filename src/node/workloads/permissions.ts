@@ -352,7 +352,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
   const visibleEvents = <E extends EventText>(events: readonly E[]): readonly E[] =>
     events.flatMap((event) => {
-      const own = unitsOfEvent(event).filter(isVisible)
+      const own = [...new Set(unitsOfEvent(event))].filter(isVisible)
       const [unit] = own
       if (unit === undefined) return []
       return [{ ...event, unit, units: own, message: redactOthers(event.message) }]

@@ -90,6 +90,10 @@ t.test('x-fencing names a time, and a group gets its longest one', async (t) => 
   t.same([failsOver.errors, times(failsOver)], [[], [undefined, undefined, '60s']])
   t.match(failsOver.warnings.join(), /db.x-fencing.after: this has no effect: x-failover/)
 
+  const sidecar = text.replace('web: {image: a', 'web: {image: a, network_mode: "service:db"')
+  t.same(times(compose(sidecar)), ['60s', '60s', '60s'], 'the default counts too')
+  t.same(times(compose(sidecar.replace('{}', '{x-failover: true}'))), [undefined, undefined, '30s'])
+
   t.match(composeWeb('x-fencing: {after: 1s}').errors, [/after: expected a time from 2s to 1h/])
   t.match(composeWeb('x-fencing: {afer: 5s}').errors, [/did you mean after/])
 })

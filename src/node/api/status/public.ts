@@ -22,6 +22,7 @@ import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
 import { visibleServiceRows } from '../services/rows.ts'
 import { boolean, redactQuery } from '../fields.ts'
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 
 const json = 'application/json; charset=utf-8'
@@ -29,16 +30,24 @@ const noStore = { 'cache-control': 'no-store' }
 const everyListener: readonly ApiListener[] = ['plain', 'tls', 'socket']
 const open = { method: 'GET', access: 'open', listeners: everyListener } as const
 
+/** Tokens with the same limits share a cached status. */
+const limitedSourcesMax = 16
+
 export function publicRoutes(context: ApiContext): Route[] {
   const source = new StatusSource(context)
   const briefSource = new StatusSource(context, 'brief')
+  const limitedSources = new Map<string, StatusSource>()
   const statusText = new StatusText(context)
   const sourceFor = (permissions: Permissions, isBrief = false): StatusSource => {
     if (permissions.limits === undefined) return isBrief ? briefSource : source
     // The records of the units decide what a limited token sees, so its status is never brief.
     const selection = selectionFor(permissions)
     const readsAll = selection.prefixes?.includes('') ?? true
-    return readsAll ? source : new StatusSource(context, selection)
+    if (readsAll) return source
+    const key = JSON.stringify(permissions.limits)
+    const own = limitedSources.get(key) ?? new StatusSource(context, selection)
+    setNewest(limitedSources, key, own, limitedSourcesMax)
+    return own
   }
   return [
     ...monitoringRoutes(context),
