@@ -78,7 +78,7 @@ export const metricHelp = {
   /** `state` is `running`, `blocked`, `succeeded`, `failed` or `stopped`. */
   jangada_jobs: 'Jobs, by state. Only the leader has this metric.',
   jangada_log_copies_bytes: 'Memory that this member uses for copies of recent container output.',
-  /** `type` names the condition. `ClockInSync` is missing, because the leader determines it. */
+  /** `type` names the condition. `ClockInSync` and `Flapping` are missing, because the leader determines them. */
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
   jangada_machine_cpu_cores: 'Processors of this machine.',
   jangada_machine_cpu_usage_seconds_total: 'Time that the processors of this machine were busy.',

@@ -13,3 +13,11 @@ interface Machine {
  */
 export const statusOf = ({ status, power }: Machine): MachineStatus =>
   status === 'lost' && power !== undefined ? 'off' : status
+
+/** The maximum number of conditions of one machine. Limits how much an agent can make the leader write. */
+export const conditionsMax = 16
+
+export const conditionOf = <Condition extends { readonly type: string }>(
+  machine: { readonly conditions?: readonly Condition[] } | undefined,
+  type: string,
+): Condition | undefined => machine?.conditions?.find((each) => each.type === type)

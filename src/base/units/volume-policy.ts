@@ -83,3 +83,6 @@ export function describeLoss({ copyMs, lossMs, lastRound }: VolumeLoss): string 
     ? `${writes}. The owner shut down, but its last round failed`
     : writes
 }
+
+/** Why a pool cannot be written. Only `MountedReadOnly` proves that running containers cannot write to it either. */
+export type PoolFault = 'MountedReadOnly' | 'Unusable'

@@ -1,6 +1,7 @@
 /** The alert rules about machines. */
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import { imageAgeDays, runningImages } from '../../base/machines/image-manifest.ts'
+import { isFlapping, steadyAfterMs } from '../../base/machines/losses.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { formatSubnet, overlap, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
@@ -13,11 +14,23 @@ export const machineLost: AlertRule = {
   forMs: 30_000,
   plural: 'machines are lost',
   command: 'jangada machines',
-  problems: ({ machines }) =>
-    machines
-      .values()
-      .map((machine) => (statusOf(machine) === 'lost' ? lossOf(machine) : undefined)),
+  problems: ({ machines, wallMs }) =>
+    machines.values().map((machine) => {
+      const status = statusOf(machine)
+      if (status === 'left' || status === 'off') return undefined
+      if (isFlapping(machine, wallMs)) return flappingOf(machine)
+      return status === 'lost' ? lossOf(machine) : undefined
+    }),
 }
+
+const flappingOf = (machine: MachineRecord): Problem => ({
+  subject: machine.id,
+  machine,
+  summary: `${machine.name} is lost again and again`,
+  description:
+    `${machine.name} (${machine.address}) counts as steady after ${steadyAfterMs / 60_000} minutes without a loss. ` +
+    'Next: check its cable, its switch port, its power and its load',
+})
 
 const lossOf = (machine: MachineRecord): Problem => ({
   subject: machine.id,

@@ -23,6 +23,7 @@ import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
 import {
   poolFillingUp,
+  poolUnwritable,
   volumeCopyStale,
   volumeFailedOver,
   volumeFailoverRefused,
@@ -34,6 +35,7 @@ export const rules: readonly AlertRule[] = [
   quorumAtRisk,
   addressUnassigned,
   machineLost,
+  poolUnwritable,
   volumeFailoverRefused,
   volumeFailedOver,
   engineFailing,

@@ -6,6 +6,7 @@ import { listNames } from '../../base/text/text.ts'
 import type { VolumeOperation } from '../records/schemas/volume.ts'
 import { copiesOf, copyAgeMsMax, type CopyState, copyStateOf } from '../volumes/copies.ts'
 import { holdsVolumes, isInBackoff } from '../volumes/next-step.ts'
+import { hasBrokenPool } from '../volumes/standbys.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
 const command = 'jangada volumes --full'
@@ -85,6 +86,30 @@ export const poolFillingUp: AlertRule = {
               `The pool with the volumes and copies of ${machine.name} is more than ${poolShareMax * 100} % full. Next: delete the data ` +
               `that "${command}" lists as set aside, free space on the pool's disk, or run "jangada volume move"`,
           }
+    }
+  },
+}
+
+export const poolUnwritable: AlertRule = {
+  name: 'JangadaPoolUnwritable',
+  severity: 'critical',
+  forMs: 0,
+  plural: 'pools cannot be written',
+  command: 'jangada machines',
+  *problems({ machines, volumes }) {
+    for (const machine of machines) {
+      if (machine.status === 'left' || !hasBrokenPool(machine)) continue
+      const owned = volumes.sets.flatMap((set) => (set.owner === machine.id ? set.volumes : []))
+      const content = owned.length === 0 ? 'no live volume' : volumesText(owned)
+      const failover =
+        owned.length === 0 ? '' : `. To continue with a copy: jangada volume failover ${owned[0]}`
+      yield {
+        subject: machine.id,
+        machine,
+        isOutdated: machine.status !== 'ready',
+        summary: `the pool of ${machine.name} cannot be written`,
+        description: `The pool holds ${content}. Next: check the disk with "dmesg" on ${machine.name}${failover}`,
+      }
     }
   },
 }

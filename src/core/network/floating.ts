@@ -30,6 +30,7 @@ function findObstacle(machine: MachineRecord, address: string): string | undefin
 function findDrawback({ drain, power, conditions = [] }: MachineRecord): string | undefined {
   if (power !== undefined) return 'is being switched off'
   if (drain !== undefined) return 'is drained'
+  if (conditions.some(({ type }) => type === 'Flapping')) return 'is lost again and again'
   // The peers of a machine with a blocked port have the condition too, but with another reason.
   if (conditions.some(({ reason }) => reason === 'NoPeerAnswers'))
     return 'reaches no other machine through the overlay'

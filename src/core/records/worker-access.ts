@@ -12,7 +12,11 @@ import * as keyspace from './keyspace.ts'
 import { powerAfterRegistration } from './schemas/power.ts'
 import type { RecordKind, Stored } from './record.ts'
 import type { EventRecord } from './schemas/event.ts'
-import { type MachineRecord, withOverrides } from './schemas/machine.ts'
+import {
+  conditionsAfterRegistration,
+  type MachineRecord,
+  withOverrides,
+} from './schemas/machine.ts'
 import type { Command, Compare, KeyValue, Operation, RangeOutcome } from '../store/types.ts'
 import { pointerOn, serviceOf } from '../../base/units/services.ts'
 
@@ -310,6 +314,7 @@ function mayRegister(
     ) &&
     sameJson(after.drain, before?.value.drain) &&
     sameJson(after.power, powerAfterRegistration(before?.value.power, after.bootId)) &&
-    sameJson(after.conditions, before?.value.conditions)
+    sameJson(after.losses, before?.value.losses) &&
+    sameJson(after.conditions, conditionsAfterRegistration(before?.value, after.bootId))
   )
 }

@@ -1,11 +1,14 @@
 /** Decides whether an operation on a bundle may begin, and on which machine its data ends up. */
 import { JangadaError } from '../../base/errors.ts'
+import { isFlapping, totalLostMs } from '../../base/machines/losses.ts'
+import { conditionOf } from '../../base/machines/status.ts'
 import type { VolumeLoss, VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
-import { lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
+import { hasBrokenPool, lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
   | { readonly kind: 'pool' }
@@ -84,12 +87,15 @@ export function situationFor(request: OperationRequest, situation: Situation): S
   return { ...situation, records: known }
 }
 
+const isInBrokenPool = ({ sets, machine }: Situation): boolean =>
+  sets.some(({ owner }) => hasBrokenPool(machine(owner)))
+
 /** Whether `newOperation` reads its `candidates`, which are expensive to find. */
 export function changesMachine(request: OperationRequest, situation: Situation): boolean {
   if (request.kind === 'move' || request.kind === 'failover') return true
   const owner = situation.machine(situation.records[0]?.machine ?? '')
   if (request.kind === 'pool') return owner?.durable === false
-  return request.kind === 'import' && owner?.status !== 'ready'
+  return request.kind === 'import' && (owner?.status !== 'ready' || isInBrokenPool(situation))
 }
 
 /**
@@ -109,10 +115,11 @@ export function newOperation(
   if (kind !== 'failover') requireReadable(request, situation, imported)
   const policy = kind === 'export' || kind === 'failover' ? whole?.policy : policyOf(situation)
   const keepsSet = whole !== undefined && policy !== undefined && !['pool', 'import'].includes(kind)
+  if (keepsSet && kind !== 'failover') requireSnapshots(request, whole, situation)
   const owner = records[0]?.machine
   const to =
     owner === undefined || changesMachine(request, situation)
-      ? chooseTarget(request, situation, candidates)
+      ? chooseTarget(request, situation, policy ? needingPool(candidates, situation) : candidates)
       : owner
   return {
     kind,
@@ -125,6 +132,7 @@ export function newOperation(
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
     ...(keepsSet && { set: whole.id }),
     ...(policy && { policy }),
+    ...(kind === 'move' && keepsSet && ownerFlaps(whole, situation) && { outlastsLosses: true }),
     ...(request.backupTask && { backupTask: request.backupTask }),
   }
 }
@@ -185,6 +193,29 @@ function requireReadable(
   }
 }
 
+function requireSnapshots(
+  { volume }: OperationRequest,
+  set: VolumeSet,
+  situation: Situation,
+): void {
+  if (!isInBrokenPool(situation)) return
+  const other = hasStandbyCopy(volume, situation)
+    ? `run "jangada volume failover ${volume}"`
+    : `restore ${volume} from a backup`
+  throw new JangadaError(
+    'JGD_VOLUME_UNAVAILABLE',
+    `volume ${volume} is on ${nameOf(situation, set.owner)}, whose pool cannot be written`,
+    { hint: `repair its disk, or ${other}` },
+  )
+}
+
+const needingPool = (candidates: readonly Candidate[], { machine }: Machines): Candidate[] =>
+  candidates.map((each) =>
+    hasBrokenPool(machine(each.machine))
+      ? { ...each, refusal: 'the pool cannot be written' }
+      : each,
+  )
+
 function chooseTarget(
   request: OperationRequest,
   situation: Situation,
@@ -201,7 +232,10 @@ function chooseTarget(
   const holders = copies.flatMap((copy) => candidates.filter((c) => c.machine === copy.machine))
   const named = 'to' in request ? request.to : undefined
   const joining = candidates.filter(({ machine }) => machine === situation.elsewhere)
-  const ranked = request.kind === 'failover' ? holders : [...joining, ...holders, ...candidates]
+  const steady = holders.filter(
+    ({ machine }) => !conditionOf(situation.machine(machine), 'Flapping'),
+  )
+  const ranked = request.kind === 'failover' ? holders : [...joining, ...steady, ...candidates]
   const options = ranked.filter(
     ({ machine }) => machine !== owner && machine === (named ?? machine),
   )
@@ -246,7 +280,7 @@ function requireOneWriter(
   const { records } = situation
   const owner = situation.machine(records[0]?.machine ?? '')
   if (owner?.status === 'ready') {
-    if (records.some(({ state }) => state === 'missing')) return
+    if (records.some(({ state }) => state === 'missing') || isInBrokenPool(situation)) return
     throw failoverRefused(
       `${owner.name} is ready, and has volume ${volume}`,
       `"jangada volume move ${volume}" loses nothing`,
@@ -321,6 +355,27 @@ export function awaitedVolumes({ bundle, records, sets, machine }: Situation): V
   })
 }
 
+/** Since when the owner cannot serve the volumes in its pool; Infinity if it can. */
+function failedSinceMs(owner: MachineRecord): number {
+  const lostMs = owner.status === 'ready' ? Infinity : owner.statusSinceMs
+  return Math.min(lostMs, conditionOf(owner, 'PoolUnwritable')?.sinceMs ?? Infinity)
+}
+
+/** Whether the owner's losses add up to the time after which the set would fail over. */
+function ownerFlaps({ owner: id, policy, sinceMs }: VolumeSet, situation: Situation): boolean {
+  const { machine, nowMs } = situation
+  const owner = machine(id)
+  if (!owner?.losses || !policy.failover || unfencedOf(situation)) return false
+  // A set that has arrived since the last loss stays: an operator has chosen the machine, or there was no better one.
+  if (owner.losses.lastMs < sinceMs) return false
+  return isFlapping(owner, nowMs) && totalLostMs(owner, nowMs) >= policy.failover.afterMs
+}
+
+const hasSteadyCopy = (set: VolumeSet, situation: Situation): boolean =>
+  readyCopies(set, situation)
+    .flatMap(({ machine }) => situation.machine(machine) ?? [])
+    .some((standby) => !isFlapping(standby, situation.nowMs))
+
 /** The operation that a policy or a drain asks for now. */
 export function automaticRequest(situation: Situation): OperationRequest | undefined {
   const { records, bundle, nowMs } = situation
@@ -329,11 +384,10 @@ export function automaticRequest(situation: Situation): OperationRequest | undef
   if (first === undefined || owner === undefined) return undefined
   const volume = first.name
   const whole = wholeSetOf(situation)
-  if (owner.status !== 'ready') {
-    const failover = situation.sets[0]?.policy.failover
-    if (failover === undefined || nowMs < owner.statusSinceMs + failover.afterMs) return undefined
+  const failover = situation.sets[0]?.policy.failover
+  if (failover !== undefined && nowMs >= failedSinceMs(owner) + failover.afterMs)
     return { kind: 'failover', volume, maxLossMs: failover.maxLossMs }
-  }
+  if (owner.status !== 'ready') return undefined
   // The owner has lost its disk, and was back before the policy's time was over.
   if (records.some(({ state }) => state === 'missing')) {
     const maxLossMs = whole && bundle.policy?.failover?.maxLossMs
@@ -342,6 +396,9 @@ export function automaticRequest(situation: Situation): OperationRequest | undef
   const hasCopy = whole !== undefined && readyCopies(whole, situation).length > 0
   const { drain } = owner
   if (drain !== undefined && (drain.volumes === undefined ? hasCopy : drain.volumes === 'all'))
+    return { kind: 'move', volume }
+  // No single loss is long enough to fence the units. So the owner hands the volumes over while it is in contact.
+  if (!drain && whole && ownerFlaps(whole, situation) && hasSteadyCopy(whole, situation))
     return { kind: 'move', volume }
   return bundle.policy !== undefined && whole === undefined ? { kind: 'pool', volume } : undefined
 }

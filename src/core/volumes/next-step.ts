@@ -14,6 +14,7 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { StepReport, VolumeOperation, VolumeProblem } from '../records/schemas/volume.ts'
+import { hasBrokenPool } from './standbys.ts'
 
 export type Phase = VolumeOperation['phase']
 
@@ -121,14 +122,22 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
   if (kind === 'move' && facts.hasNewVolume) return interrupted('another volume was added')
   const { from, to, nowMs } = facts
   const isUndrained = from?.status === 'ready' && (!from.drain || from.drain.volumes === 'none')
-  if (kind === 'move' && operation.isAutomatic && isUndrained && phase !== 'installing')
+  const isForDrain = kind === 'move' && operation.isAutomatic && !operation.outlastsLosses
+  if (isForDrain && isUndrained && phase !== 'installing')
     return { ...interrupted('the drain has ended'), hasDrainEnded: true }
-  if (kind === 'failover' && from?.status === 'ready' && !facts.isDataMissing)
+  if (
+    kind === 'failover' &&
+    from?.status === 'ready' &&
+    !facts.isDataMissing &&
+    !hasBrokenPool(from)
+  )
     return interrupted(`${from.name} is back`)
   const readsSource = kind !== 'failover' && imported.length < volumes.length
   for (const machine of readsSource && phase !== 'installing' ? [from, to] : [to]) {
     if (machine === undefined) return interrupted('its machine has left')
-    if (machine.status !== 'ready' && Math.abs(nowMs - machine.statusSinceMs) > lostMsMax)
+    const waitsLonger = operation.outlastsLosses && machine === from
+    const limitMs = (waitsLonger ? operation.policy?.failover?.afterMs : undefined) ?? lostMsMax
+    if (machine.status !== 'ready' && Math.abs(nowMs - machine.statusSinceMs) > limitMs)
       return interrupted(`${machine.name} is ${machine.status}`)
   }
   return undefined

@@ -1,5 +1,7 @@
 /** Chooses the machines that keep copies of a set, and says how much a failover to one of them would lose. */
-import type { VolumeLoss } from '../../base/units/volume-policy.ts'
+import { totalLostMs } from '../../base/machines/losses.ts'
+import { conditionOf } from '../../base/machines/status.ts'
+import type { PoolFault, VolumeLoss } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
 import { newestFirst, parseSnapshotId } from './snapshots.ts'
@@ -17,12 +19,16 @@ export const replaceStandbyAfterMs = 120_000
 export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
   machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
 
-/** The standbys that are ready and have a copy, the newest copy first. */
+export const hasBrokenPool = (machine: MachineRecord | undefined): boolean =>
+  conditionOf(machine, 'PoolUnwritable') !== undefined
+
+/** The standbys that are ready and can continue with a copy, the newest copy first. */
 export const readyCopies = (set: VolumeSet, machines: Machines) =>
   set.standbys
     .flatMap((machine) => {
       const snapshot = copyOn(machines, machine, set.id)
-      const isReady = machines.machine(machine)?.status === 'ready'
+      const record = machines.machine(machine)
+      const isReady = record?.status === 'ready' && !hasBrokenPool(record)
       return snapshot === undefined || !isReady ? [] : [{ machine, snapshot }]
     })
     .toSorted((a, b) => newestFirst(a.snapshot, b.snapshot))
@@ -41,9 +47,26 @@ export function lossOf(
   const mayStillWrite =
     owner !== undefined && owner.status !== 'ready' && !owner.seenOff && fencedAfterMs < Infinity
   const fencedMs = Math.min(lostMs, nowMs) + fencedAfterMs
-  const lastWriteMs = mayStillWrite ? fencedMs : Math.min(nowMs, fencedMs)
+  const stoppedMs = mayStillWrite ? fencedMs : Math.min(nowMs, fencedMs)
+  const lastWriteMs = Math.min(stoppedMs, readOnlySinceMs(owner, copyMs))
   // A copy from the future shows a wrong clock. The difference is then the best estimate.
   return { copyMs, lossMs: copyMs > nowMs ? copyMs - nowMs : Math.max(0, lastWriteMs - copyMs) }
+}
+
+/** Infinity if the pool may take writes. A copy from a later time shows that it does, or that a clock is wrong. */
+function readOnlySinceMs(owner: MachineRecord | undefined, copyMs: number): number {
+  const condition = conditionOf(owner, 'PoolUnwritable')
+  if (condition?.reason !== ('MountedReadOnly' satisfies PoolFault)) return Infinity
+  return condition.sinceMs > copyMs ? condition.sinceMs : Infinity
+}
+
+/** Whether the machine cannot keep a copy current, even if it is ready now. */
+function isUnreliable(id: string, { machine, nowMs }: Machines): boolean {
+  const record = machine(id)
+  if (record === undefined) return false
+  if (hasBrokenPool(record)) return true
+  if (conditionOf(record, 'Flapping') === undefined) return false
+  return totalLostMs(record, nowMs) >= replaceStandbyAfterMs
 }
 
 /** Whether the copy has the last round of the set's owner. Undefined unless the owner has shut down in order. */
@@ -67,6 +90,7 @@ export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
     if (machine.drain !== undefined && machine.drain.byUpgrade !== true) return false
     if (machines.report(id)?.poolProblem !== undefined && !copyOn(machines, id, set.id))
       return false
+    if (isUnreliable(id, machines)) return false
     const lostForMs = machine.status === 'lost' ? machines.nowMs - machine.statusSinceMs : 0
     return lostForMs < replaceStandbyAfterMs
   })
@@ -99,6 +123,7 @@ export function chooseStandbys(
       (id) =>
         id !== set.owner &&
         !set.standbys.includes(id) &&
+        !isUnreliable(id, machines) &&
         machines.report(id)?.poolProblem === undefined,
     )
   while (chosen.length < wanted && free.length > 0) {

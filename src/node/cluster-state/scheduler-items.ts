@@ -157,4 +157,6 @@ const lastResortConditionTypes = [
   'NetworkUnavailable',
   'EngineUnsupported',
   'MountMissing',
+  'PoolUnwritable',
+  'Flapping',
 ] as const

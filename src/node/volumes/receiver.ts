@@ -2,7 +2,7 @@
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
-import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { labels } from '../../core/records/fields.ts'
 import {
   snapshotId,
@@ -30,6 +30,15 @@ const roundsMax = 5
 const uploadIdleMs = 120_000
 const poolProblemMs = 60_000
 const removalMsMax = 30_000
+/** How often and for how long a move repeats a round with a source that flaps. */
+const reconnectEveryMs = 500
+const reconnectMsMax = 600_000
+/** A source that has just returned forbids the round until it has read the operation. */
+const contactErrors: readonly ErrorCode[] = [
+  'JGD_UNREACHABLE',
+  'JGD_OUTCOME_UNKNOWN',
+  'JGD_FORBIDDEN',
+]
 
 const checkSnapshotId = checker(snapshotId)
 const checkLabels = checker(labels, 'a label of the volume')
@@ -116,7 +125,7 @@ export class VolumeReceiver {
     for (const image of from === to ? [] : operation.images)
       await fetchImage(image, progress.signal)
     if (imported.length > 0) await this.#awaitUploads(operation, progress)
-    if (set !== undefined) await this.#catchUp(set, progress)
+    if (set !== undefined) await this.#catchUp(operation, set, progress)
   }
 
   /** A machine that has just returned may still have to stop and remove the old containers. */
@@ -129,14 +138,33 @@ export class VolumeReceiver {
     }
   }
 
-  async #catchUp(set: VolumeSet, progress: Progress): Promise<void> {
+  async #roundFor(
+    { id, phase, outlastsLosses }: VolumeOperation,
+    set: VolumeSet,
+    progress: Progress,
+  ): Promise<string> {
+    const { clock } = this.#context
+    const endMs = clock.monotonicMs() + reconnectMsMax
+    for (;;) {
+      try {
+        return await this.round(set, progress, phase === 'copying' ? id : undefined)
+      } catch (error) {
+        const isCutOff = isJangadaError(error) && contactErrors.includes(error.code)
+        if (!outlastsLosses || !isCutOff || clock.monotonicMs() > endMs) throw error
+      }
+      await sleep(clock, reconnectEveryMs, progress.signal)
+      progress.signal.throwIfAborted()
+    }
+  }
+
+  async #catchUp(operation: VolumeOperation, set: VolumeSet, progress: Progress): Promise<void> {
     for (
       let round = 0, bytes = Infinity;
       round < roundsMax && bytes > smallRoundBytes;
       round += 1
     ) {
       const before = progress.bytes
-      await this.round(set, progress)
+      await this.#roundFor(operation, set, progress)
       bytes = progress.bytes - before
     }
   }
@@ -151,7 +179,11 @@ export class VolumeReceiver {
       const [snapshot = ''] =
         kind === 'failover'
           ? await snapshotsOf(data, set.id)
-          : [await (kind === 'move' ? this.round(set, progress, id) : this.#source.snapshotOf(set))]
+          : [
+              await (kind === 'move'
+                ? this.#roundFor(operation, set, progress)
+                : this.#source.snapshotOf(set)),
+            ]
       if (kind === 'export') await data.requireWholeSnapshots(set.tree)
       await data.createTree(id, { set: set.id, id: snapshot })
       // Another machine has written the snapshot. Its tree must not replace other volumes when it is installed.

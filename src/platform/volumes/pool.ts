@@ -7,10 +7,12 @@ import { stat, statfs, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
+import type { PoolFault } from '../../base/units/volume-policy.ts'
 import type { StoredData } from '../../ports/engine/volume-store.ts'
 import { Area, exists, makeDirectory, syncFile, withFile } from './area.ts'
 import { requireProgram, runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
+import { detectFileSystemFailure } from '../host/limits.ts'
 
 const mebibyte = 2 ** 20
 const btrfsMagic = 0x9123683e
@@ -70,6 +72,17 @@ export class Pool extends Area {
       await requireBtrfs(this.path)
       return usageOf(await statfs(this.path))
     })
+  }
+
+  /** Makes a test write, because a btrfs that the kernel has shut down is not marked read-only. */
+  async findFault(): Promise<PoolFault | undefined> {
+    const code = await detectFileSystemFailure(this.path, true)
+    if (code !== undefined) return code === 'EROFS' ? 'MountedReadOnly' : 'Unusable'
+    if (await isBtrfs(this.path)) return undefined
+    return this.open().then(
+      () => undefined,
+      () => 'Unusable',
+    )
   }
 
   create(): Promise<void> {

@@ -5,6 +5,7 @@ import { rename, rmdir, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { PoolFault } from '../../base/units/volume-policy.ts'
 import type * as Port from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { storeDirectoryName } from '../docker/volumes.ts'
@@ -94,6 +95,10 @@ export class SystemVolumeStore implements Port.VolumeStore {
       const usage = await (isPooled ? pool.open(bytes) : spareSpaceOf(directory))
       requireSpace(bytes, usage?.freeBytes ?? 0, directory)
     })
+  }
+
+  async findPoolFault(): Promise<PoolFault | undefined> {
+    return (await this.#locate()).pool.findFault()
   }
 
   async describe(name: string, measures: boolean): Promise<Port.VolumeDescription | undefined> {

@@ -10,10 +10,13 @@
  * JGD_COMMAND_FAILED or JGD_ENGINE_DOWN. `readVolume` and `writeVolume` reject with JGD_VOLUME_INCOMPLETE if they cannot
  * keep something, such as an extended attribute.
  */
+import type { PoolFault } from '../../base/units/volume-policy.ts'
 
 export interface VolumeStore {
   /** Mounts the pool if there is one, and lets it grow before it is full. Cheap enough to be called every second. */
   list(): Promise<StoredData>
+  /** Undefined if the pool takes writes, is merely full, or does not exist. */
+  findPoolFault(): Promise<PoolFault | undefined>
   /**
    * Checks that the programs and the space for `bytes` more are there. With `isPooled`, creates, mounts or grows the pool
    * as needed.

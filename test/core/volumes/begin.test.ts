@@ -11,9 +11,11 @@ import {
   c,
   copy,
   d,
+  flapping,
   lost,
   nowMs,
   policy,
+  readOnlyPool,
   record,
   set,
   setId,
@@ -21,6 +23,7 @@ import {
   type SituationOptions,
   treeId,
   user,
+  withCondition,
 } from './fixture.ts'
 
 const anyMachine = [d, c, b, a].map((machine) => ({ machine, refusal: undefined }))
@@ -113,6 +116,42 @@ t.test(
     )
   },
 )
+
+const failsOver = { policy: { ...policy, failover: { afterMs: 40_000, maxLossMs: 60_000 } } }
+const automaticKind = (options: SituationOptions) =>
+  automaticRequest(situation({ sets: [set(failsOver)], ...options }))?.kind
+
+t.test('volumes leave a pool that cannot be written, and none fails over into one', async (t) => {
+  const broken = { machines: { [a]: readOnlyPool(40_000) } }
+  t.equal(automaticKind(broken), 'failover')
+  t.equal(automaticKind({ machines: { [a]: readOnlyPool(39_999) } }), undefined)
+  t.equal(begin({ kind: 'import', volume: 'data', imported: ['data'] }, broken).to, b)
+  t.throws(() => begin(move, broken), /whose pool cannot be written/)
+  t.equal(begin(move, { ...broken, sets: [] }).to, d, 'a plain volume is not affected')
+  t.equal(begin(move, { machines: { [b]: readOnlyPool(0), [d]: readOnlyPool(0) } }).to, c)
+  const machines = { [a]: lost(5000), [b]: readOnlyPool(0) }
+  t.throws(() => begin(failover, { machines }), /no complete copy/)
+})
+
+t.test('the time in which the pool was read-only is no loss', async (t) => {
+  const lossMs = (owner: object) =>
+    bundleLoss(situation({ machines: { [a]: owner } }), `1-1-${nowMs - 150_000}`).lossMs
+  t.equal(lossMs(readOnlyPool(140_000)), 10_000)
+  t.equal(lossMs({ ...readOnlyPool(140_000), ...lost(30_000) }), 10_000)
+  t.equal(lossMs(readOnlyPool(160_000)), 150_000, 'the copy is newer than the fault')
+  t.equal(lossMs(withCondition('PoolUnwritable', 140_000, 'Unusable')), 150_000)
+})
+
+t.test('volumes leave an owner whose losses add up, but only for a steady standby', async (t) => {
+  const machines = { [a]: flapping(40_000) }
+  t.equal(automaticKind({ machines }), 'move')
+  t.equal(automaticKind({ machines: { [a]: flapping(39_999) } }), undefined)
+  t.equal(automaticKind({ machines: { ...machines, [b]: flapping(40_000) } }), undefined)
+  t.equal(automaticKind({ machines, sets: [set()] }), undefined, 'no policy')
+  t.equal(automaticKind({ machines, bundle: unfenced }), undefined)
+  const arrived = [set({ ...failsOver, sinceMs: nowMs })]
+  t.equal(automaticKind({ machines, sets: arrived }), undefined)
+})
 
 t.test('the leader begins what a policy or a drain asks for', async (t) => {
   const kind = (options: SituationOptions) => automaticRequest(situation(options))?.kind

@@ -1,6 +1,6 @@
 /** Records for the tests of `core/volumes`. Machine `a` owns the volume `data`, and `b` is its standby. */
 import { defaultPlacementRules } from '../../../src/base/units/placement-rules.ts'
-import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import type { ConditionType, MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { VolumeRecord } from '../../../src/core/records/schemas/unit.ts'
 import type {
   VolumeOperation,
@@ -37,6 +37,20 @@ export const machine = (id: string, changes: Partial<MachineRecord> = {}): Machi
   }) as MachineRecord
 
 export const lost = (forMs: number) => ({ status: 'lost', statusSinceMs: nowMs - forMs }) as const
+
+export const withCondition = (type: ConditionType, forMs = 0, reason = '') => ({
+  conditions: [{ type, status: true, reason, message: '', sinceMs: nowMs - forMs }],
+})
+
+export const readOnlyPool = (forMs: number) =>
+  withCondition('PoolUnwritable', forMs, 'MountedReadOnly')
+
+/** A machine that has just returned, and was lost for this long in all. */
+export const flapping = (lostMs: number) => ({
+  ...withCondition('Flapping'),
+  statusSinceMs: nowMs,
+  losses: { count: 3, lastMs: nowMs - 1000, earlierMs: lostMs - 1000 },
+})
 
 export const record = (changes: Partial<VolumeRecord> = {}): VolumeRecord => ({
   v: 1,

@@ -10,9 +10,11 @@ import {
   c,
   copy,
   d,
+  flapping,
   lost,
   machine,
   nowMs,
+  readOnlyPool,
   set,
   situation,
   type SituationOptions,
@@ -45,6 +47,15 @@ t.test(
     t.equal(choose([b], { machines: longLost }), 'cb')
     t.equal(choose([c, b], { machines: longLost, reports: { [b]: copy(1), [c]: copy(1) } }), 'c')
     t.equal(choose([b], { machines: { [b]: { status: 'left' } } }), 'c')
+  },
+)
+
+t.test(
+  'a standby is replaced if its losses add up, or if its pool cannot be written',
+  async (t) => {
+    t.equal(choose([b], { machines: { [b]: flapping(replaceStandbyAfterMs - 1) } }), 'b')
+    for (const fault of [flapping(replaceStandbyAfterMs), readOnlyPool(0)])
+      t.equal(choose([b], { machines: { [b]: fault, [c]: fault } }), 'db')
   },
 )
 

@@ -24,6 +24,7 @@ const errorConditions: ReadonlySet<string> = new Set<ConditionType>([
   'EngineReady',
   'EngineUnsupported',
   'ReadonlyFilesystem',
+  'PoolUnwritable',
   'MountMissing',
   'NetworkUnavailable',
   'OverlayUnreachable',

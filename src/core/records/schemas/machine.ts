@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { architectures } from '../../../base/machines/architecture.ts'
 import { isoDay } from '../../../base/machines/image-manifest.ts'
+import { conditionsMax } from '../../../base/machines/status.ts'
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { count, digest, hexId, keyHash, labels, text, timeMs, version } from '../fields.ts'
 import { powerSchema } from './power.ts'
@@ -33,8 +34,6 @@ const reportedConditionFields = {
    */
   clockAheadMs: Type.Optional(Type.Number()),
 }
-/** The maximum number of conditions of one machine. Limits how much an agent can make the leader write. */
-export const conditionsMax = 16
 const conditionSchema = Type.Object({ ...reportedConditionFields, sinceMs: timeMs })
 export type ConditionRecord = Type.Static<typeof conditionSchema>
 const conditionsSchema = Type.Array(conditionSchema, { maxItems: conditionsMax })
@@ -58,6 +57,8 @@ export const statusWhenHealthy = {
   MemoryPressure: false,
   /** The image file system rejects writes. */
   ReadonlyFilesystem: false,
+  /** The pool with the volumes that have copies rejects writes. The reason is a `PoolFault`. */
+  PoolUnwritable: false,
   /** A file system that holds unit data is not mounted. */
   MountMissing: false,
   /** The kernel's table of processes is nearly full. */
@@ -84,8 +85,10 @@ export const statusWhenHealthy = {
   Overloaded: false,
   /** The machine loses the leadership again and again, although its node keeps running. */
   FrequentElections: false,
+  /** The machine is lost again and again, and has not booted since its last loss. */
+  Flapping: false,
   /**
-   * The wall clock agrees with the clocks of most machines. The leader measures this condition. The agent
+   * The wall clock agrees with the clocks of most machines. The leader measures this condition and `Flapping`. The agent
    * measures all others.
    */
   ClockInSync: true,
@@ -169,6 +172,16 @@ export const machineSchema = Type.Object({
   /** `left` from the moment when the machine begins to leave the cluster. Its units may still be running on it. */
   status: Type.Union([Type.Literal('ready'), Type.Literal('lost'), Type.Literal('left')]),
   statusSinceMs: timeMs,
+  /** The latest series of losses (`base/machines/losses.ts`). Only the leader changes it. */
+  losses: Type.Optional(
+    Type.Object({
+      count,
+      /** When the last loss began. */
+      lastMs: timeMs,
+      /** How long all the others have lasted. */
+      earlierMs: count,
+    }),
+  ),
   /**
    * The status is `left`, and the machine's agent is silent. So it is not known whether its containers still
    * run.
@@ -241,6 +254,21 @@ export const machineSchema = Type.Object({
   encryption: Type.Optional(encryptionSchema),
 })
 export type MachineRecord = Type.Static<typeof machineSchema>
+
+/**
+ * A boot is the usual repair. It also mounts the pool anew, so units may write before the agent has measured it, and a
+ * failover must not count that time as free of writes.
+ */
+const endedByBoot: ReadonlySet<string> = new Set<ConditionType>(['Flapping', 'PoolUnwritable'])
+
+export function conditionsAfterRegistration(
+  previous: MachineRecord | undefined,
+  bootId: string,
+): MachineRecord['conditions'] {
+  if (previous?.bootId === bootId) return previous.conditions
+  const kept = previous?.conditions?.filter(({ type }) => !endedByBoot.has(type))
+  return kept?.length === 0 ? undefined : kept
+}
 
 /** `/jangada/labels/ID`: `overrides` for a machine that has not registered yet. */
 export const labelsSchema = Type.Object({

@@ -103,6 +103,8 @@ export const volumeOperationSchema = Type.Object({
   images,
   /** The leader has begun the operation, for a policy or a drain. */
   isAutomatic: Type.Optional(Type.Literal(true)),
+  /** The source of this move flaps. So the move outlasts each loss that is too short for a failover. */
+  outlastsLosses: Type.Optional(Type.Literal(true)),
   /** The id of the task of backups that has begun the operation. The operation ends with that task. */
   backupTask: Type.Optional(text),
   /** How many attempts of the leader have failed just before this one. */

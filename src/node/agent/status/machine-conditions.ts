@@ -49,6 +49,7 @@ import {
   type UnitLoad,
   updateOverload,
 } from '../../../core/conditions/overloaded.ts'
+import { poolCondition } from '../../../core/conditions/pool-unwritable.ts'
 import {
   diskTimeoutMs,
   readOnlyFilesystemCondition,
@@ -61,6 +62,7 @@ import { type Clock, Sleeper, type Timer } from '../../../ports/clock.ts'
 import type { Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { DiskSpace } from '../../../ports/engine/images.ts'
+import type { VolumeStore } from '../../../ports/engine/volume-store.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import { type DeadlockEvent, DeadlockWatch } from '../engine/deadlock.ts'
@@ -75,6 +77,7 @@ export interface MachineConditionsOptions {
     Host,
     'memory' | 'pressure' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
   >
+  readonly volumeStore: Pick<VolumeStore, 'findPoolFault'>
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
@@ -126,6 +129,8 @@ export class MachineConditions {
   #kernelResources = initialKernelResourcesState([])
   #firewallRules = initialFirewallState([])
   #readOnlyFilesystemCondition: ActiveCondition | undefined
+  #poolCondition: ActiveCondition | undefined
+  #isCheckingPool = false
   #mountsCondition: ActiveCondition | undefined
   #nameServersCondition: ActiveCondition | undefined
   /** The times of the next checks, on the monotonic clock. */
@@ -177,6 +182,7 @@ export class MachineConditions {
     this.#kernelResources = initialKernelResourcesState(known)
     this.#firewallRules = initialFirewallState(known)
     this.#readOnlyFilesystemCondition ??= findCondition(known, 'ReadonlyFilesystem')
+    this.#poolCondition ??= findCondition(known, 'PoolUnwritable')
     this.#mountsCondition ??= findCondition(known, 'MountMissing')
     this.#nameServersCondition ??= findCondition(known, 'NameServersOutdated')
     this.#nextFirewallCheckMs = -Infinity
@@ -289,6 +295,7 @@ export class MachineConditions {
       if (space === undefined) this.#diskFillingUp.state = initialFillingState([])
       else this.#updateFilling('state', space)
     })
+    void this.#checkPool()
     for (const check of checks) await this.#safely(check)
   }
 
@@ -359,6 +366,20 @@ export class MachineConditions {
     this.#setWhyNotWritable(await host.detectFileSystemFailure(path, shouldTestWrite))
   }
 
+  /** Nothing waits for this check, because it may have to mount the pool. Never rejects. */
+  async #checkPool(): Promise<void> {
+    const { volumeStore, enginePath, name } = this.#options
+    if (this.#isCheckingPool || enginePath() === undefined) return
+    this.#isCheckingPool = true
+    await this.#safely(async () => {
+      const fault = await volumeStore.findPoolFault()
+      if (fault === this.#poolCondition?.reason) return
+      this.#poolCondition = fault && poolCondition(fault, name)
+      this.#updateIfKnown()
+    })
+    this.#isCheckingPool = false
+  }
+
   #setWhyNotWritable(reason: string | undefined): void {
     const { name, enginePath } = this.#options
     const fault = reason === undefined ? undefined : { path: enginePath() ?? '', reason }
@@ -416,6 +437,7 @@ export class MachineConditions {
       // The probes and their advice are for Docker. Podman misses their time limit when it is merely busy.
       unsupported === 'Podman' ? undefined : this.#engine.condition,
       this.#readOnlyFilesystemCondition,
+      this.#poolCondition,
       this.#mountsCondition,
       // The early warning `DiskFillingUp` is redundant once the disk is under pressure.
       ...(this.#engineDiskPressure.conditions.length > 0
@@ -453,6 +475,7 @@ const measuredTypes = [
   'EngineReady',
   'EngineUnsupported',
   'ReadonlyFilesystem',
+  'PoolUnwritable',
   'MountMissing',
   'DiskFillingUp',
   'DiskPressure',

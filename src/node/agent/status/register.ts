@@ -4,7 +4,11 @@ import type { MachineId } from '../../../base/ids.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { admissions, labels, machines } from '../../../core/records/keyspace.ts'
 import { powerAfterRegistration } from '../../../core/records/schemas/power.ts'
-import { type MachineRecord, withOverrides } from '../../../core/records/schemas/machine.ts'
+import {
+  conditionsAfterRegistration,
+  type MachineRecord,
+  withOverrides,
+} from '../../../core/records/schemas/machine.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
@@ -29,6 +33,7 @@ export type MachineFacts = Omit<
   | 'power'
   | 'wakeFailed'
   | 'seenOff'
+  | 'losses'
   | 'conditions'
 >
 
@@ -119,10 +124,16 @@ export async function register(
 function preservedFields(
   previous: MachineRecord | undefined,
   bootId: string,
-): Pick<MachineRecord, 'drain' | 'power' | 'conditions'> {
-  const { drain, conditions } = previous ?? {}
+): Pick<MachineRecord, 'drain' | 'power' | 'losses' | 'conditions'> {
+  const { drain, losses } = previous ?? {}
+  const conditions = conditionsAfterRegistration(previous, bootId)
   const power = powerAfterRegistration(previous?.power, bootId)
-  return { ...(drain && { drain }), ...(power && { power }), ...(conditions && { conditions }) }
+  return {
+    ...(drain && { drain }),
+    ...(power && { power }),
+    ...(losses && { losses }),
+    ...(conditions && { conditions }),
+  }
 }
 
 /**

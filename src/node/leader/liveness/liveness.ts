@@ -7,6 +7,8 @@ import { setNewest } from '../../../base/collections/set-newest.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import { isMachineId, type MachineId, machineId } from '../../../base/ids.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
+import { conditionOf } from '../../../base/machines/status.ts'
+import { withRemedy } from '../../../base/text/reasons.ts'
 import type { FencingTimes } from '../../../base/units/fencing-times.ts'
 import { deadlines, fencingWaitMs, timeScale } from '../../../core/liveness/deadlines.ts'
 import {
@@ -24,6 +26,7 @@ import {
   isEarlier,
   trackedMachinesMax,
 } from '../../../core/liveness/heartbeat-table.ts'
+import { afterLoss } from '../../../core/liveness/losses.ts'
 import { machines, upgrades } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { sleep } from '../../../ports/clock.ts'
@@ -424,15 +427,12 @@ export class LivenessController {
       // Report the machine as switched off only if its shutdown was already recorded. If it goes silent at an earlier
       // stage of a power-off, report it as lost.
       const isOff = power?.state === 'off'
-      const record = {
-        ...(isOff ? stored.value : machine),
-        status: 'lost' as const,
-        statusSinceMs: context.clock.wallMs(),
-      }
+      const record = afterLoss(isOff ? stored.value : machine, context.clock.wallMs())
       const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
       const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, isReachable)
       const isCancelled = power?.state === 'draining' && power.cause === 'operator'
       const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
+      events.push(...flappingEvents(machine, record))
       const written = await context.store.transact({
         compare: [unchanged(stored.key, stored)],
         then: [
@@ -472,6 +472,13 @@ const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
     `the power-off of ${machine.name} is cancelled, because the machine was lost before it was empty. ` +
     `Next: when it is back, run "jangada machine power off ${shellSafeMachineName(machine)}" again`,
 })
+
+function flappingEvents(before: MachineRecord, after: MachineRecord): NewEvent[] {
+  const condition = conditionOf(after, 'Flapping')
+  if (condition === undefined || conditionOf(before, 'Flapping')) return []
+  const message = `${after.name}: ${withRemedy(condition)}`
+  return [{ kind: 'machine.condition', severity: 'warning', message }]
+}
 
 /** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */
 function lostEvent(

@@ -1,10 +1,12 @@
 /**
  * Writes the conditions of machines (such as `DiskPressure`) to their records when they change, with an event for each
  * change. Agents report most conditions in their heartbeats. The leader computes `ClockInSync` itself, by comparing
- * each machine's clock with the time on which most machines agree.
+ * each machine's clock with the time on which most machines agree. `Flapping` begins with a loss, and ends here.
  */
 import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
+import { isFlapping } from '../../../base/machines/losses.ts'
+import { conditionsMax } from '../../../base/machines/status.ts'
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import {
   clockCondition,
@@ -103,7 +105,7 @@ export class MachineConditions {
     // This is the usual case: the machine is healthy, and there is nothing to write.
     if (isHealthy && stored.value.conditions === undefined && !this.#clockErrors.get(id)) return
     const before = stored.value.conditions ?? []
-    const after = this.#conditionsOf(id, stored.value)
+    const after = this.#conditionsOf(id, stored.value).slice(0, conditionsMax)
     if (areSameConditions(before, after) || !this.#mayWrite(id)) return
     this.#writing.add(id)
     try {
@@ -139,7 +141,8 @@ export class MachineConditions {
     return budget.take(nowMs)
   }
 
-  #conditionsOf(id: MachineId, { name, conditions = [] }: MachineRecord): ConditionRecord[] {
+  #conditionsOf(id: MachineId, machine: MachineRecord): ConditionRecord[] {
+    const { name, conditions = [] } = machine
     const sinceMs = this.#context.clock.wallMs()
     /** Keeps the message of an existing condition, because the measured clock error changes constantly. */
     const toRecord = (current: ReportedCondition): ConditionRecord =>
@@ -154,14 +157,15 @@ export class MachineConditions {
     }
     const reported = this.#reports.get(id)?.conditions
     const agentConditions =
-      reported?.filter(({ type }) => type !== 'ClockInSync').map(withNewMessage) ??
-      conditions.filter(({ type }) => type !== 'ClockInSync')
+      reported?.filter(isAgentCondition).map(withNewMessage) ?? conditions.filter(isAgentCondition)
+    const flapping = conditions.filter(({ type }) => type === 'Flapping')
+    const others = [...(isFlapping(machine, sinceMs) ? flapping : []), ...agentConditions]
     if (!this.#clockErrors.has(id))
-      return [...agentConditions, ...conditions.filter(({ type }) => type === 'ClockInSync')]
+      return [...others, ...conditions.filter(({ type }) => type === 'ClockInSync')]
     const errorMs = this.#clockErrors.get(id)
-    if (errorMs === undefined) return [...agentConditions]
+    if (errorMs === undefined) return others
     const status = !statusWhenHealthy.ClockInSync
-    return [...agentConditions, toRecord({ ...clockCondition(errorMs, name), status })]
+    return [...others, toRecord({ ...clockCondition(errorMs, name), status })]
   }
 
   #events(
@@ -193,6 +197,9 @@ export class MachineConditions {
     ]
   }
 }
+
+const isAgentCondition = ({ type }: ReportedCondition): boolean =>
+  type !== 'ClockInSync' && type !== 'Flapping'
 
 const codeByCondition: Readonly<Record<string, string>> = {
   EngineReady: 'JGD_ENGINE_DOWN',

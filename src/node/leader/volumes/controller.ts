@@ -32,7 +32,12 @@ import {
   type OperationFacts,
   provenAfterMs,
 } from '../../../core/volumes/next-step.ts'
-import { chooseStandbys, readyCopies, soundStandbys } from '../../../core/volumes/standbys.ts'
+import {
+  chooseStandbys,
+  hasBrokenPool,
+  readyCopies,
+  soundStandbys,
+} from '../../../core/volumes/standbys.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -277,6 +282,7 @@ export class VolumeController {
       if (failed !== undefined && isInBackoff(failed.value, situation.nowMs)) continue
       if (
         request.kind === 'move' &&
+        situation.machine(record.machine)?.drain !== undefined &&
         moving.filter((id) => id === record.machine).length >= movesPerMachineMax
       )
         continue
@@ -342,6 +348,7 @@ export class VolumeController {
     // While the owner's data is in doubt, the standbys may have the last copies.
     const isSound =
       situation.machine(set.owner)?.status === 'ready' &&
+      !hasBrokenPool(situation.machine(set.owner)) &&
       own.every(({ state }) => state !== 'missing')
     if (!isSound) return
     // A machine that must not have the data does not wait for its replacement, or for the end of an operation.

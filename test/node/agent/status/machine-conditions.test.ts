@@ -43,6 +43,7 @@ async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]>
       kernelResources: async () => [],
       hasEngineFirewallRules: async () => true,
     },
+    volumeStore: { findPoolFault: async () => undefined },
     engineFailures: { read: async () => undefined, write: async () => undefined },
     enginePath: () => '/var/lib/docker',
     missingMounts: async () => [],

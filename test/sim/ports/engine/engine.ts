@@ -803,7 +803,8 @@ export class SimulatedEngine implements Containers {
   /** A line has its number, the simulated time and the writer. On a full disk, nothing is written. */
   #append(container: SimulatedContainer, everyMs: number): void {
     const { id, mounts = new Map() as Directories } = container
-    if (this.volumes.freeBytes > 0) {
+    const isReadOnly = mounts.keys().some((name) => this.volumes.isReadOnly(name))
+    if (this.volumes.freeBytes > 0 && !isReadOnly) {
       const suffix = `${Math.floor(this.#time.nowMs)} ${id.slice(0, 6)}`
       for (const { lines } of mounts.values()) lines.push(`${lines.length + 1} ${suffix}`)
       this.onAppend('write', mounts, id)

@@ -5,6 +5,7 @@
 import { assert } from '../../../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
+import type { PoolFault } from '../../../../src/base/units/volume-policy.ts'
 import type { SeededRandom } from '../../../support/random.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import type {
@@ -32,6 +33,7 @@ export function noVolumeStore(): VolumeStore {
   }
   return {
     list: async () => ({ trees: [], snapshots: [], aside: [] }),
+    findPoolFault: async () => undefined,
     reserve: refuse,
     describe: refuse,
     readVolume: refuse,
@@ -133,6 +135,10 @@ export class SimulatedVolumeStore implements VolumeStore {
     this.#disk.pool = 'mounted'
   }
 
+  async findPoolFault(): Promise<PoolFault | undefined> {
+    return this.#disk.isPoolReadOnly ? 'MountedReadOnly' : undefined
+  }
+
   async describe(volume: string, measures: boolean): Promise<VolumeDescription | undefined> {
     await this.#wait(2, measures ? this.#tools.measureMs : 0)
     const containers = this.#engine.usersOf(volume)
@@ -199,6 +205,7 @@ export class SimulatedVolumeStore implements VolumeStore {
     const own = [...this.#disk.volumes].flatMap(([name, { tree }]) => (tree === id ? name : []))
     await this.release(own, id)
     await this.#step('set tree aside')
+    this.#requireWritable()
     for (const [name, directory] of this.#disk.trees.get(id)?.directories ?? [])
       this.#setAside(id, name, directory)
     this.#disk.trees.delete(id)
@@ -220,6 +227,7 @@ export class SimulatedVolumeStore implements VolumeStore {
 
   async takeSnapshot(tree: string, { set, id }: SnapshotName): Promise<void> {
     await this.#step('take snapshot')
+    this.#requireWritable()
     this.#requireSpace(0)
     const directories = copyOf(this.#tree(tree).directories)
     const snapshot = { set, id, uuid: this.#random.uint32(), directories }
@@ -237,6 +245,7 @@ export class SimulatedVolumeStore implements VolumeStore {
   async createTree(id: string, from: SnapshotName): Promise<void> {
     await this.#step('create tree')
     assert(this.#disk.trees.get(id)?.wasInstalled !== true, 'an installed tree is not replaced')
+    this.#requireWritable()
     this.#requireSpace(0)
     this.#disk.trees.set(id, newTree(true, copyOf(this.#snapshot(from).directories)))
   }
@@ -277,6 +286,7 @@ export class SimulatedVolumeStore implements VolumeStore {
 
   async deleteSnapshot(name: SnapshotName): Promise<void> {
     await this.#step('delete snapshot')
+    this.#requireWritable()
     this.#disk.snapshots.delete(keyOf(name))
   }
 
@@ -339,6 +349,11 @@ export class SimulatedVolumeStore implements VolumeStore {
 
   #requirePool(): void {
     if (this.#disk.pool !== 'mounted') throw failed('the pool is not mounted')
+    this.#requireWritable()
+  }
+
+  #requireWritable(): void {
+    if (this.#disk.isPoolReadOnly) throw failed('Read-only file system')
   }
 
   #requireSpace(lines: number): void {

@@ -52,6 +52,8 @@ export class VolumeDisk {
   readonly aside = new Map<string, Directories>()
   /** After a boot, the pool is `unmounted`. */
   pool: 'none' | 'unmounted' | 'mounted' = 'none'
+  /** As after a disk error. */
+  isPoolReadOnly = false
   /** At 0, the disk is full. */
   capacityBytes = 2 ** 40
 
@@ -74,6 +76,10 @@ export class VolumeDisk {
     const groups = [...this.trees.values().map((tree) => tree.directories), ...this.aside.values()]
     const own = this.volumes.values().map(({ directory }) => directory)
     return new Set([...own, ...groups.flatMap((group) => [...group.values()])])
+  }
+
+  isReadOnly(name: string): boolean {
+    return this.isPoolReadOnly && this.volumes.get(name)?.tree !== undefined
   }
 
   /** The content of the engine's volume. Undefined if the engine has no such volume. */
