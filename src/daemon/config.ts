@@ -52,6 +52,8 @@ export interface UpConfig extends MachineConfig {
   readonly allowsEngineRestart: boolean
   /** A directory on btrfs in which to create the pool of volumes. */
   readonly volumePool?: string
+  /** The free space that a pool in a file keeps. */
+  readonly volumePoolRoomBytes?: number
   readonly metadata: Readonly<Record<string, string>>
   /** The interfaces on which this node serves network boot; empty disables network boot. */
   readonly bootLinks: readonly string[]

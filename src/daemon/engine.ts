@@ -20,7 +20,14 @@ import { SystemVolumeStore } from '../platform/volumes/volume-store.ts'
 
 /** The cluster's `registryCredentials` take precedence over those of the machine's Docker client. */
 export function openEngine(
-  { dockerSocket, allowsEngineRestart, socketPath, stateDirectory, volumePool }: UpConfig,
+  {
+    dockerSocket,
+    allowsEngineRestart,
+    socketPath,
+    stateDirectory,
+    volumePool,
+    volumePoolRoomBytes,
+  }: UpConfig,
   registryCredentials: RegistryCredentials,
   signal: AbortSignal,
 ): Engine {
@@ -43,7 +50,12 @@ export function openEngine(
     }),
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
-    volumeStore: new SystemVolumeStore({ connection, poolDirectory: volumePool, signal }),
+    volumeStore: new SystemVolumeStore({
+      connection,
+      poolDirectory: volumePool,
+      poolRoomBytes: volumePoolRoomBytes,
+      signal,
+    }),
     socketServer: socketServer(path.join(path.dirname(socketPath), 'cluster-socket'), connection),
     overlay: new KernelOverlay(),
     resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),

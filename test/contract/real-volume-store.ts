@@ -18,6 +18,8 @@ const connection = new DockerConnection(engine)
 const containers = dockerContainers(engine)
 const home = '/var/lib/docker/jangada'
 const mebibyte = 2 ** 20
+/** A pool then begins with 1 GiB. */
+const poolRoomBytes = 512 * mebibyte
 
 const sh = (text: string, ...args: string[]) => runScript({ what: text, text, args })
 const output = (text: string, ...args: string[]) => streamScript({ what: text, text, args })
@@ -27,10 +29,10 @@ async function storeIn(directory: string, poolDirectory?: string, until = signal
   await sh('mkdir -p "$1"', directory)
   const other = new DockerConnection(engine)
   other.info = async () => ({ DockerRootDir: directory })
-  return new SystemVolumeStore({ connection: other, poolDirectory, signal: until })
+  return new SystemVolumeStore({ connection: other, poolDirectory, poolRoomBytes, signal: until })
 }
 
-const store = new SystemVolumeStore({ connection, signal })
+const store = new SystemVolumeStore({ connection, poolRoomBytes, signal })
 const standby = await storeIn('/var/lib/docker/second')
 
 await t.test('creates nothing on a machine without copies', async (t) => {
@@ -107,7 +109,7 @@ await t.test('keeps owners, modes, attributes, hard links and holes', async (t) 
   const snapshot = { set, id: '1-1-0' }
   const tree = newId()
   await store.takeSnapshot(set, snapshot)
-  await standby.receive(snapshot, store.send(snapshot, undefined, signal), signal)
+  await standby.receive(snapshot, store.send(snapshot, undefined, signal, 2), signal)
   await store.deleteSnapshot(snapshot)
   await store.receive(snapshot, standby.send(snapshot, undefined, signal), signal)
   await store.createTree(tree, snapshot)

@@ -129,7 +129,7 @@ async function refusesWrongStreams(t: Test, subject: VolumeStoreSubject): Promis
   await owner.takeSnapshot(set, first)
   await owner.takeSnapshot(set, second)
   await standby.reserve(true, 0)
-  const stream = await collect(owner.send(first, undefined, signal))
+  const stream = await collect(owner.send(first, undefined, signal, await standby.streamVersion()))
   const failed = { code: 'JGD_COMMAND_FAILED' }
   // The last command of a btrfs stream has ten bytes.
   for (const length of [0, stream.length >> 1, stream.length - 10])
@@ -166,7 +166,7 @@ async function changesOwner(t: Test, subject: VolumeStoreSubject): Promise<void>
       await write(owner, tree, true, name, [`epoch ${epoch}`])
     }
     await owner.takeSnapshot(tree, snapshot)
-    const stream = await collect(owner.send(snapshot, parent, signal))
+    const stream = await collect(owner.send(snapshot, parent, signal, await a.streamVersion()))
     t.equal(stream.length < 20_000, parent !== undefined, 'only the changes are sent')
     for (const standby of [a, b, c].filter((each) => each !== owner)) {
       await standby.reserve(true, 0)

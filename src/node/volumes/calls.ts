@@ -63,6 +63,9 @@ const sendSchema = Type.Object({
   epoch: count,
   /** The snapshots that the receiver has. */
   has: Type.Array(snapshotId, { maxItems: offeredMax }),
+  /** The receiver cannot build on them, and needs all the data. */
+  isFull: Type.Boolean(),
+  streamVersion: count,
   /** Only for the last round of a move, which needs a snapshot from after the stop of the units. */
   operation: Type.Optional(operationId),
 })

@@ -26,6 +26,8 @@ import { requireUnused, snapshotsOf, type VolumeSource } from './source.ts'
 /** A move repeats its rounds until one is this small, because the units stop for the last one. */
 const smallRoundBytes = 16 * 2 ** 20
 const roundsMax = 5
+/** Changes may never fit this machine's snapshot, for example if its files have flags of `chattr` that the owner's lack. */
+const failuresBeforeFullCopy = 3
 /** An import fails if its client sends nothing for this long. */
 const uploadIdleMs = 120_000
 const poolProblemMs = 60_000
@@ -47,6 +49,8 @@ export class VolumeReceiver {
   readonly #context: VolumeContext
   readonly #source: VolumeSource
   readonly #rounds = new KeyedQueues()
+  /** By set: how often btrfs has failed on changes, since the last complete round or attempt at a full copy. */
+  readonly #failures = new Map<string, number>()
 
   constructor(context: VolumeContext, source: VolumeSource) {
     this.#context = context
@@ -61,27 +65,51 @@ export class VolumeReceiver {
 
   /** Fetches a new snapshot from the owner, and resolves with its id. `operation`: see `SendRequest`. */
   round(set: VolumeSet, progress: Progress, operation?: string): Promise<string> {
-    const { data } = this.#context
     return this.#rounds.run(set.id, async () => {
       await this.reserve(true, 0)
-      const has = (await snapshotsOf(data, set.id)).slice(0, offeredMax)
-      const request: SendRequest = {
-        set: set.id,
-        epoch: set.epoch,
-        has,
-        ...(operation && { operation }),
-      }
-      const stream = this.#stream(set.owner, sendSnapshotCall, request, progress)
       try {
-        const id = checkSnapshotId(fromUtf8((await stream.next()).value ?? new Uint8Array()))
-        if (parseSnapshotId(id).epoch !== set.epoch || has.includes(id))
-          throw new JangadaError('JGD_BAD_REQUEST', `the owner has sent the wrong snapshot ${id}`)
-        await data.receive({ set: set.id, id }, stream, progress.signal)
-        return id
-      } finally {
-        await stream.return(undefined)
+        return await this.#fetch(set, { isFull: false, ...(operation && { operation }) }, progress)
+      } catch (error) {
+        const keepsFailing = (this.#failures.get(set.id) ?? 0) >= failuresBeforeFullCopy
+        // Stopped units must not wait for a full copy.
+        if (!keepsFailing || operation !== undefined) throw error
+        this.#failures.delete(set.id)
+        return this.#fetch(set, { isFull: true }, progress)
       }
     })
+  }
+
+  async #fetch(
+    set: VolumeSet,
+    wanted: Pick<SendRequest, 'isFull' | 'operation'>,
+    progress: Progress,
+  ): Promise<string> {
+    const { data } = this.#context
+    const has = (await snapshotsOf(data, set.id)).slice(0, offeredMax)
+    const streamVersion = await data.streamVersion()
+    const request: SendRequest = { set: set.id, epoch: set.epoch, has, streamVersion, ...wanted }
+    const stream = this.#stream(set.owner, sendSnapshotCall, request, progress)
+    try {
+      const id = checkSnapshotId(fromUtf8((await stream.next()).value ?? new Uint8Array()))
+      if (parseSnapshotId(id).epoch !== set.epoch || has.includes(id))
+        throw new JangadaError('JGD_BAD_REQUEST', `the owner has sent the wrong snapshot ${id}`)
+      await data.receive({ set: set.id, id }, stream, progress.signal).catch((error: unknown) => {
+        if (has.length > 0 && !wanted.isFull) this.#countFailure(set.id, error)
+        throw error
+      })
+      this.#failures.delete(set.id)
+      return id
+    } finally {
+      await stream.return(undefined)
+    }
+  }
+
+  /** A full copy would only make a broken connection or a full pool worse. */
+  #countFailure(set: string, error: unknown): void {
+    if (!isJangadaError(error, 'JGD_COMMAND_FAILED')) return
+    this.#failures.set(set, (this.#failures.get(set) ?? 0) + 1)
+    for (const id of this.#failures.keys())
+      if (this.#context.plans.sets.get(id) === undefined) this.#failures.delete(id)
   }
 
   async reserve(isPooled: boolean, bytes: number): Promise<void> {

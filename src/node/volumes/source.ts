@@ -182,7 +182,8 @@ export class VolumeSource {
     const id = await this.snapshotOf(set, isLast ? 0 : set.policy.intervalMs / 4, request.has)
     sent.set(receiver, [parent, id])
     yield utf8(id)
-    yield* data.send({ set: set.id, id }, parent, signal)
+    const base = request.isFull ? undefined : parent
+    yield* data.send({ set: set.id, id }, base, signal, request.streamVersion)
   }
 }
 

@@ -485,5 +485,5 @@ async function mountPool(name: string, directory: string, link: string): Promise
   await makeDurablePath(path.dirname(link), 0o700)
   const script = '[ -L "$2" ] || { ln -sT "$1" "$2" && sync "${2%/*}"; }'
   await run('sh', '-c', script, 'sh', directory, link)
-  await runLocked(name, 'mount', '-t', 'btrfs', '-o', 'noatime', device, directory)
+  await runLocked(name, 'mount', '-t', 'btrfs', '-o', 'noatime,flushoncommit', device, directory)
 }

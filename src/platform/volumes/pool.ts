@@ -7,8 +7,8 @@ import { stat, statfs, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { StoredData } from '../../ports/engine/volume-store.ts'
 import { Area, exists, makeDirectory, syncFile, withFile } from './area.ts'
+import { reserveOf, type Usage } from './reserve.ts'
 import { requireProgram, runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
 
@@ -17,34 +17,59 @@ const btrfsMagic = 0x9123683e
 /** The place of the file system's UUID in the first superblock. */
 const uuidOffset = 0x10020
 const fileBytesMin = 256 * mebibyte
-/** A file grows when less than this, or a tenth of its size, is free. It then gets twice as much room. */
 const roomBytesMin = 512 * mebibyte
-/** A container can fill that room in about a second. */
+/** Many programs ask for a few GiB before they write, and so would never make the file grow. */
+const usualRoomBytes = 4096 * mebibyte
+/** A container can fill the smallest room in about a second. */
 const checkEveryMs = 500
 const retryMs = 10_000
 const refillEveryMs = 3_600_000
 
-/** The mount frees its loop device when it ends. Discards would give the file's reserved space away. */
-const mountScript = `cd "$1"
+/**
+ * The mount frees its loop device when it ends. Discards would give the file's reserved space away. Without
+ * `flushoncommit`, a snapshot can have a renamed file without its data.
+ *
+ * Before btrfs refuses a large `fallocate`, it assigns all free space to data. So the balance replaces the 8 MiB that mkfs
+ * gives to metadata with a chunk of full size.
+ */
+const mountScript = `cd "$1"; is_new=
 if [ ! -e pool.img ]; then
   rm -f pool.new
   (umask 077; fallocate -l "$2" pool.new)
   mkfs.btrfs -q -K -m single pool.new >/dev/null
-  sync pool.new; mv pool.new pool.img; sync .
+  sync pool.new; mv pool.new pool.img; sync .; is_new=1
 fi
 mkdir -p pool
-mountpoint -q pool || mount -t btrfs -o loop,noatime,nodiscard "$1/pool.img" "$1/pool"`
+mountpoint -q pool || mount -t btrfs -o loop,noatime,nodiscard,flushoncommit "$1/pool.img" "$1/pool"
+[ -z "$is_new" ] || btrfs balance start -m pool`
 
 const growScript = `fallocate -l "$2" "$1/pool.img"; sync "$1/pool.img"
 losetup -c "$(findmnt -fno SOURCE "$1/pool")"
 btrfs filesystem resize max "$1/pool"`
 
-type Usage = NonNullable<StoredData['pool']>
+export interface PoolOptions {
+  /** A directory on btrfs for a pool that does not exist yet. */
+  readonly poolDirectory?: string | undefined
+  /** The free space that containers see at least, in a pool that is a file. */
+  readonly poolRoomBytes?: number | undefined
+  readonly signal: AbortSignal
+}
+
+/**
+ * The file grows when less than `min` bytes are free in it, until `max` are. `freeBytes` includes the space into which it
+ * can grow. By default, the file stays a quarter empty, and leaves most of that space to images and other volumes.
+ */
+export function roomOf({ usedBytes, freeBytes }: Usage, wanted: number | undefined) {
+  const usual = Math.min(Math.max(usualRoomBytes, usedBytes / 3), freeBytes / 4)
+  const min = Math.max(roomBytesMin, wanted ?? usual)
+  return { min, max: min + Math.max(roomBytesMin, min / 4) }
+}
 
 export class Pool extends Area {
   readonly #home: string
   readonly #file: string
   readonly #named: string | undefined
+  readonly #roomBytes: number | undefined
   readonly #signal: AbortSignal
   readonly #turns = new KeyedQueues()
   #timer: NodeJS.Timeout | undefined
@@ -53,12 +78,12 @@ export class Pool extends Area {
   /** The kernel's count of the bytes that are still in the page cache. */
   #counterFile: string | undefined
 
-  /** `named` is a directory on btrfs for a pool that does not exist yet. */
-  constructor(home: string, named: string | undefined, signal: AbortSignal) {
+  constructor(home: string, { poolDirectory, poolRoomBytes, signal }: PoolOptions) {
     super(path.join(home, 'pool'), true)
     this.#home = home
     this.#file = path.join(home, 'pool.img')
-    this.#named = named
+    this.#named = poolDirectory
+    this.#roomBytes = poolRoomBytes
     this.#signal = signal
   }
 
@@ -86,7 +111,8 @@ export class Pool extends Area {
       else {
         const { freeBytes } = await spareSpaceOf(this.#home)
         requireSpace(fileBytesMin, freeBytes, this.#home)
-        await this.#mount(Math.min(2 * roomBytesMin, freeBytes))
+        const room = roomOf({ usedBytes: 0, freeBytes }, this.#roomBytes)
+        await this.#mount(wholeMebibytes(Math.min(room.max, freeBytes)))
       }
       await syncFile(this.#home)
     })
@@ -105,11 +131,12 @@ export class Pool extends Area {
     const inside = this.#usage()
     const outside = await spareSpaceOf(this.#home)
     const free = inside.freeBytes
-    const room = Math.max(roomBytesMin, file.size / 10)
-    this.#watch(room)
+    const whole = { ...inside, freeBytes: free + outside.freeBytes }
+    const room = roomOf(whole, this.#roomBytes)
+    this.#watch(room.min)
     // The file never shrinks, so it must not grow for data that cannot fit.
-    const left = free - (bytes <= free + outside.freeBytes ? bytes : 0)
-    const more = left < room ? wholeMebibytes(Math.min(2 * room - left, outside.freeBytes)) : 0
+    const left = free - (bytes <= whole.freeBytes - reserveOf(whole) ? bytes : 0)
+    const more = left < room.min ? wholeMebibytes(Math.min(room.max - left, outside.freeBytes)) : 0
     // `fstrim` punches holes into the file. On a file system that compresses, they cannot be filled.
     const holes = file.size - file.blocks * 512
     const nowMs = performance.now()
@@ -168,7 +195,7 @@ export async function createSubvolume(directory: string): Promise<void> {
   await runScript({ what: 'create a subvolume', text, args: [directory], isUnprivileged: true })
 }
 
-const usageOf = ({ blocks, bfree, bavail, bsize }: StatsFs): Usage => ({
+export const usageOf = ({ blocks, bfree, bavail, bsize }: StatsFs): Usage => ({
   usedBytes: (blocks - bfree) * bsize,
   freeBytes: bavail * bsize,
 })

@@ -1,7 +1,7 @@
 /** Implements `VolumeStore` with btrfs, GNU tar and a Docker engine. `area.ts` describes the files. */
 import { randomUUID } from 'node:crypto'
 import { access, chmod, constants, lstat, readdir, readFile, realpath } from 'node:fs/promises'
-import { rename, rmdir, stat, writeFile } from 'node:fs/promises'
+import { rename, rmdir, stat, statfs, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -10,7 +10,15 @@ import type { DockerConnection } from '../docker/connection.ts'
 import { storeDirectoryName } from '../docker/volumes.ts'
 import { Area, directoriesIn, exists, makeDirectory, move } from './area.ts'
 import { type EngineVolume, EngineVolumes } from './engine-volumes.ts'
-import { createSubvolume, Pool, requireSpace, spareSpaceOf } from './pool.ts'
+import {
+  createSubvolume,
+  Pool,
+  type PoolOptions,
+  requireSpace,
+  spareSpaceOf,
+  usageOf,
+} from './pool.ts'
+import { Reserve, reserveOf } from './reserve.ts'
 import { failure, incomplete, requireProgram, runScript, streamScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
 
@@ -33,15 +41,19 @@ const copy = 'cp -aT --preserve=xattr --reflink=auto "$2" "$1"; sync -f "$1"'
  */
 const receive = 'btrfs -q receive --chroot -m "$1" "$2"; sync -f "$2"'
 const firstSubvolume = 'all=$(btrfs subvolume list -o "$1"); echo "$all" | head -n 1 | head -c 500'
-/** A stream waits for the pool to grow after each such part. */
-const growEveryBytes = 64 * 2 ** 20
+const kernelStreamVersion = '/sys/fs/btrfs/features/send_stream_version'
+const noSpace = { usedBytes: 0, freeBytes: 0 }
 const labelsBytesMax = 2 ** 20
 
-export interface VolumeStoreOptions {
+export interface VolumeStoreOptions extends PoolOptions {
   readonly connection: DockerConnection
-  /** A directory on btrfs in which to create the pool. */
-  readonly poolDirectory?: string | undefined
-  readonly signal: AbortSignal
+}
+
+interface Areas {
+  readonly plain: Area
+  readonly pool: Pool
+  readonly plainReserve: Reserve
+  readonly poolReserve: Reserve
 }
 
 export class SystemVolumeStore implements Port.VolumeStore {
@@ -49,7 +61,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
   readonly #engine: EngineVolumes
   readonly #trees = new KeyedQueues()
   /** Known once the engine has named its directory. */
-  #areas: { readonly plain: Area; readonly pool: Pool } | undefined
+  #areas: Areas | undefined
+  #streamVersion: number | undefined
   #hasSwept = false
 
   constructor(options: VolumeStoreOptions) {
@@ -91,8 +104,9 @@ export class SystemVolumeStore implements Port.VolumeStore {
       const directory = isPooled ? pool.path : path.dirname(plain.path)
       if (!isPooled && (await stat(directory)).dev !== (await stat(`${directory}/volumes`)).dev)
         throw failure('move a volume here', `${directory}/volumes is on a file system of its own`)
-      const usage = await (isPooled ? pool.open(bytes) : spareSpaceOf(directory))
-      requireSpace(bytes, usage?.freeBytes ?? 0, directory)
+      const usage = (await (isPooled ? pool.open(bytes) : spareSpaceOf(directory))) ?? noSpace
+      const kept = isPooled ? reserveOf(usage) : 0
+      requireSpace(bytes, Math.max(0, usage.freeBytes - kept), directory)
     })
   }
 
@@ -131,7 +145,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
         if (content === 'engine')
           await runScript({ what, text: copy, args: [built, await this.#dataOf(name)], signal })
         else if (content !== 'empty') {
-          const input = tree.isPooled ? this.#makingRoom(content) : content
+          const { plainReserve, poolReserve } = await this.#locate()
+          const input = (tree.isPooled ? poolReserve : plainReserve).guard(content)
           const args = tree.isPooled ? [built] : [built, withoutBtrfsSettings]
           await runScript({
             what,
@@ -255,10 +270,17 @@ export class SystemVolumeStore implements Port.VolumeStore {
     })
   }
 
-  async *send(snapshot: Port.SnapshotName, parent: string | undefined, signal: AbortSignal) {
+  async streamVersion(): Promise<number> {
+    this.#streamVersion ??= await readStreamVersion()
+    return this.#streamVersion
+  }
+
+  async *send(...[snapshot, parent, signal, versionMax = 1]: Parameters<Port.VolumeStore['send']>) {
     const pool = await this.#openPool()
     const base = parent === undefined ? [] : ['-p', pathOf(pool, { ...snapshot, id: parent })]
-    const args = [...base, pathOf(pool, snapshot)]
+    const version = Math.min(versionMax, await this.streamVersion())
+    const format = version > 1 ? ['--proto', String(version)] : []
+    const args = [...format, ...base, pathOf(pool, snapshot)]
     yield* streamScript({ what: 'send a snapshot', text: 'exec btrfs -q send "$@"', args, signal })
   }
 
@@ -267,7 +289,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
       const reads = { pool: await realpath(pool.path), pattern: `snapshots/${snapshot.set}_*` }
       const writesOnly = await realpath(directory)
       const args = [reads.pool, writesOnly]
-      const input = this.#makingRoom(stream)
+      const input = (await this.#locate()).poolReserve.guard(stream)
       await runScript({ what, text: receive, args, input, writesOnly, reads, signal })
       const [first, ...others] = await readdir(directory, { withFileTypes: true })
       const isOnly = first?.name === nameOf(snapshot) && first.isDirectory() && others.length === 0
@@ -299,12 +321,16 @@ export class SystemVolumeStore implements Port.VolumeStore {
   }
 
   async #locate() {
-    const { connection, poolDirectory, signal } = this.#options
+    const { connection } = this.#options
     if (this.#areas !== undefined) return this.#areas
     const home = path.join(String((await connection.info())['DockerRootDir']), storeDirectoryName)
+    const pool = new Pool(home, this.#options)
     this.#areas ??= {
       plain: new Area(home, false),
-      pool: new Pool(home, poolDirectory, signal),
+      pool,
+      plainReserve: new Reserve(home, async () => usageOf(await statfs(home))),
+      // So a stream also waits for the pool to grow.
+      poolReserve: new Reserve(pool.path, async () => (await pool.open()) ?? noSpace),
     }
     return this.#areas
   }
@@ -345,22 +371,20 @@ export class SystemVolumeStore implements Port.VolumeStore {
     }
     throw failure(`read volume ${name}`, 'it is not on this machine')
   }
-
-  async *#makingRoom(chunks: Port.Bytes): Port.Bytes {
-    let bytes = 0
-    for await (const chunk of chunks) {
-      yield chunk
-      bytes += chunk.length
-      if (bytes < growEveryBytes) continue
-      bytes = 0
-      await this.#openPool()
-    }
-  }
 }
 
 const nameOf = ({ set, id }: Port.SnapshotName): string => `${set}_${id}`
 const pathOf = (pool: Pool, snapshot: Port.SnapshotName): string =>
   pool.at('snapshots', nameOf(snapshot), nameOf(snapshot))
+
+/** Version 2 needs Linux 6.0 and btrfs-progs 6.0. */
+async function readStreamVersion(): Promise<number> {
+  const text = 'exec btrfs --version'
+  const output = await runScript({ what: 'run btrfs', text, args: [], isUnprivileged: true })
+  const programs = Number(/\d+/.exec(output)?.[0])
+  const kernel = Number(await readFile(kernelStreamVersion, 'utf8').catch(ifMissing))
+  return programs >= 6 && kernel >= 2 ? 2 : 1
+}
 
 const removeAll = (directory: string): Promise<string> =>
   runScript({ what: 'delete partial data', text: 'exec rm -rf -- "$1"', args: [directory] })

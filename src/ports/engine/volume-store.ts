@@ -8,7 +8,7 @@
  * What a method has done is durable when it resolves. If it rejects, or the machine loses power, it can be repeated, and
  * `list` shows no partial volume and no partial snapshot. Methods reject with JGD_VOLUME_NO_SPACE, JGD_TOOL_MISSING,
  * JGD_COMMAND_FAILED or JGD_ENGINE_DOWN. `readVolume` and `writeVolume` reject with JGD_VOLUME_INCOMPLETE if they cannot
- * keep something, such as an extended attribute.
+ * keep something, such as an extended attribute. Archives and streams leave some space to the volumes in use.
  */
 
 export interface VolumeStore {
@@ -58,8 +58,18 @@ export interface VolumeStore {
   requireWholeSnapshots(tree: string): Promise<void>
   /** Creates a tree in the pool. It replaces a tree with this id that was never installed. */
   createTree(tree: string, from: SnapshotName): Promise<void>
-  /** The stream of `btrfs send`. With `parent`, a snapshot of the same set, it has only the changes. */
-  send(snapshot: SnapshotName, parent: string | undefined, signal: AbortSignal): Bytes
+  /** The newest format of streams that this machine's pool handles. Version 1 has zeros in place of new holes. */
+  streamVersion(): Promise<number>
+  /**
+   * The stream of `btrfs send`. With `parent`, a snapshot of the same set, it has only the changes. `versionMax` is the
+   * receiver's `streamVersion`, and 1 by default.
+   */
+  send(
+    snapshot: SnapshotName,
+    parent: string | undefined,
+    signal: AbortSignal,
+    versionMax?: number,
+  ): Bytes
   /** Rejects, and keeps nothing, unless the stream is complete and has exactly this snapshot. */
   receive(snapshot: SnapshotName, stream: Bytes, signal: AbortSignal): Promise<void>
   deleteSnapshot(snapshot: SnapshotName): Promise<void>

@@ -111,7 +111,7 @@ await t.test('the stream of the first copy is cut', long, async (t) => {
 await t.test("the standby's pool is full, and keeps its last copy", long, async (t) => {
   await inVolume('n2', 'head -c 500M /dev/urandom >../large; mv ../large .')
   const standby = await waitForFailedRound()
-  t.match(standby, { error: /No space left/, takenMs: Number })
+  t.match(standby, { error: /keeps the rest for the volumes in use/, takenMs: Number })
   await checkMoveFails(t, /JGD_VOLUME_NO_SPACE/)
   await inVolume('n2', 'rm large')
   t.equal(await waitForCopy(rack, volume), 'n3')

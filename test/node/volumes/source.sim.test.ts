@@ -54,7 +54,13 @@ t.test(
       calls.streamingCall(anyStreamingCall(method), body, new AbortController().signal).next()
     const archive = { volume: 'data', operation: exporting.id }
     const attempts = [
-      stream('volume.send', { set: set.id, epoch: set.epoch, has: [] }),
+      stream('volume.send', {
+        set: set.id,
+        epoch: set.epoch,
+        has: [],
+        isFull: false,
+        streamVersion: 1,
+      }),
       stream('volume.read', archive),
       stream('volume.upload', archive),
       calls.call(anyCall('volume.describe'), { ...archive, measures: true }, 10_000),

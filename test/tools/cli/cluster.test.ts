@@ -337,7 +337,8 @@ t.test('daemon gets the options of the command line', async (t) => {
   t.same(up?.dockerSocket, '/var/run/docker.sock')
   const line =
     'daemon --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
-    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart --volume-pool /p'
+    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart --volume-pool /p --volume-pool-room 2G'
+  t.equal((await jangada('daemon --volume-pool-room 20', env)).code, 2)
   t.equal((await jangada(line, env)).code, 0)
   t.match(up, {
     bootLinks: ['eth0', 'eth1.5'],
@@ -345,6 +346,7 @@ t.test('daemon gets the options of the command line', async (t) => {
     join: { host: 'h' },
     dockerSocket: '/d',
     volumePool: '/p',
+    volumePoolRoomBytes: 2 ** 31,
     socketPath: '/x',
     logLevel: 'debug',
     allowsEngineRestart: false,

@@ -1,6 +1,7 @@
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { hasControlCharacters } from '../../../base/text/control-characters.ts'
 import { isRestrictedLabel, restrictedPrefix } from '../../../base/machines/restricted-label.ts'
+import { parseBytes } from '../../../core/units/docker-values.ts'
 import { absolutePathOf, defineCommand, usageError } from '../command.ts'
 import { choice, completes, text, repeatableText } from '../options.ts'
 import { isTokenGiven } from '../token-file.ts'
@@ -33,6 +34,7 @@ export const daemon = defineCommand({
           ...text('Directory on btrfs for volumes with copies (default: a file)'),
           ...completes('directories'),
         },
+        'volume-pool-room': text('Free space that a pool in a file keeps, such as 20G'),
         socket: text('Socket on which the node serves the CLI (default /run/jangada/jangada.sock)'),
         'log-level': {
           default: 'info' as const,
@@ -65,12 +67,14 @@ export const daemon = defineCommand({
       )
     }
     const volumePool = absolutePathOf(args, 'volume-pool')
+    const room = args['volume-pool-room']
     await runNode({
       ...machineConfig(args),
       socketPath: absolutePathOf(args, 'socket') ?? defaults.socketPath,
       dockerSocket: absolutePathOf(args, 'docker-socket') ?? defaults.dockerSocket,
       allowsEngineRestart: args['engine-restart'],
       ...(volumePool && { volumePool }),
+      ...(room !== undefined && { volumePoolRoomBytes: parseRoom(room) }),
       metadata: parseLabels(args.metadata ?? []),
       bootLinks,
       kernelArguments: args['kernel-argument'] ?? [],
@@ -79,6 +83,15 @@ export const daemon = defineCommand({
     })
   },
 })
+
+function parseRoom(size: string): number {
+  const bytes = parseBytes(size) ?? 0
+  if (bytes >= 512 * 2 ** 20) return bytes
+  throw usageError(
+    `--volume-pool-room ${size} is not a size of at least 512M`,
+    'use a size such as 20G',
+  )
+}
 
 function parseLabels(labels: readonly string[]): Record<string, string> {
   return Object.fromEntries(

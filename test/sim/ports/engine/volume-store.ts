@@ -43,6 +43,7 @@ export function noVolumeStore(): VolumeStore {
     deleteAside: refuse,
     takeSnapshot: refuse,
     createTree: refuse,
+    streamVersion: refuse,
     send: refuse,
     receive: refuse,
     deleteSnapshot: refuse,
@@ -68,12 +69,19 @@ export class VolumeTools {
   hasBtrfs = true
   /** True while the trees in the pool have a subvolume, which snapshots leave out. */
   hasNestedSubvolume = false
+  streamVersion = 2
+  /** `receive` rejects with this for a stream that has a parent, until a full one has arrived. */
+  changesError: JangadaError | undefined
   /** The longest time that one step takes, such as sending one chunk. */
   stepMsMax = 20
   /** How long it takes to find the size of a volume. */
   measureMs = 0
   /** Each stream that `send` has begun. */
-  readonly sent: { readonly isIncremental: boolean; readonly lines: number }[] = []
+  readonly sent: {
+    readonly isIncremental: boolean
+    readonly lines: number
+    readonly version: number
+  }[] = []
   /** Called before each step that changes or sends data. It may end the process, and then the step is not done. */
   onStep: (step: string) => void = () => undefined
   /** Called after data was deleted that a container may have written. */
@@ -241,7 +249,11 @@ export class SimulatedVolumeStore implements VolumeStore {
     this.#disk.trees.set(id, newTree(true, copyOf(this.#snapshot(from).directories)))
   }
 
-  async *send(name: SnapshotName, parentId: string | undefined, signal: AbortSignal): Bytes {
+  async streamVersion(): Promise<number> {
+    return this.#tools.streamVersion
+  }
+
+  async *send(...[name, parentId, signal, versionMax = 1]: Parameters<VolumeStore['send']>): Bytes {
     await this.#step('send')
     const { directories, ...snapshot } = this.#snapshot(name)
     const parent = parentId === undefined ? undefined : this.#snapshot({ ...name, id: parentId })
@@ -252,7 +264,8 @@ export class SimulatedVolumeStore implements VolumeStore {
       return { name: volume, labels, kept, lines: lines.slice(kept) }
     })
     const lines = changes.reduce((sum, change) => sum + change.lines.length, 0)
-    this.#tools.sent.push({ isIncremental: parent !== undefined, lines })
+    const version = Math.min(versionMax, this.#tools.streamVersion)
+    this.#tools.sent.push({ isIncremental: parent !== undefined, lines, version })
     const stream: SendStream = { ...snapshot, parent: parent?.uuid, changes }
     yield* this.#chunks(utf8(JSON.stringify(stream)), signal)
   }
@@ -266,6 +279,8 @@ export class SimulatedVolumeStore implements VolumeStore {
     if (keyOf(snapshot) !== keyOf(name)) throw failed('the stream has another snapshot')
     const parent = this.#disk.snapshots.values().find((each) => each.uuid === uuid)
     if (uuid !== undefined && parent === undefined) throw failed('cannot find parent subvolume')
+    if (parent === undefined) this.#tools.changesError = undefined
+    if (this.#tools.changesError !== undefined) throw this.#tools.changesError
     this.#requireSpace(changes.reduce((sum, { lines }) => sum + lines.length, 0))
     const directories: Directories = new Map()
     for (const { name: volume, labels, kept, lines } of changes) {
