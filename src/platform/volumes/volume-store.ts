@@ -20,7 +20,26 @@ const harmless = '--warning=no-file-ignored --warning=no-timestamp --warning=no-
 const tar = `tar -f - -C "$1" -b 256 --numeric-owner --xattrs --xattrs-include='*' ${harmless}`
 /** These attributes are settings of btrfs, such as compression. Other file systems refuse them. */
 const withoutBtrfsSettings = '--xattrs-exclude=btrfs.*'
-const pack = `exec ${tar} -c --sparse --sort=name --format=posix --pax-option=delete=atime,delete=ctime .`
+const archive = `${tar} -c --sparse --format=posix --pax-option=delete=atime,delete=ctime`
+const pack = `exec ${archive} --sort=name .`
+/** sort and tar each keep a list of files in memory. tar cannot open a listed path of `PATH_MAX` bytes. */
+const listed = { filesMax: 1_000_000, bytesMax: 100_000_000, pathBytesMax: 4095 }
+/**
+ * restic stores a chunk of about 1 MB again if anything in it has changed. So regular files come in the order of their age,
+ * which puts the new ones together. All else follows in the order of the tree, which tar needs to restore the times of
+ * directories. The data must not change meanwhile. sh has no `pipefail`, so failures are collected through descriptor 4.
+ */
+const packByAge = String.raw`cd "$1"
+set -- "$1" $(find . -print0 | head -c ${listed.bytesMax} | tr -c '\0' x | tr '\0' '\n' | wc -lcL)
+[ $2 -le ${listed.filesMax} ] && [ $3 -lt ${listed.bytesMax} ] && [ $4 -le ${listed.pathBytesMax} ] || ${pack}
+must() { "$@" || echo "$1" >&4; }
+list() {
+  must find . -type f -printf '%T@ %p\0' | must sort -zn -S 256M --parallel=1 | must cut -zd ' ' -f 2-
+  must find . ! -type f -print0
+}
+exec 3>&1
+failed=$({ list | ${archive} --no-recursion --null --no-unquote -T - >&3; } 4>&1)
+[ -z "$failed" ] || { echo $failed has failed >&2; exit 1; }`
 /** tar accepts an archive that ends between two members. With `-R`, it says whether it has seen the end marker. */
 const unpack = `end=$(${tar} -xpR \${2:+"$2"})
 case $end in *'Block of NULs'*) ;; *) echo 'the archive is cut short' >&2; exit 1 ;; esac
@@ -110,7 +129,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   async *readVolume(name: string, tree: string | undefined, signal: AbortSignal): Port.Bytes {
     const args = [await this.#dataOf(name, tree)]
-    yield* streamScript({ what: `read volume ${name}`, text: pack, args, signal, isStrict: true })
+    const text = tree === undefined ? pack : packByAge
+    yield* streamScript({ what: `read volume ${name}`, text, args, signal, isStrict: true })
   }
 
   writeVolume(
