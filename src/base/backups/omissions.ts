@@ -19,6 +19,14 @@ export interface Omission {
   readonly reason: OmissionReason
 }
 
+/** The data that the last successful backups lack, unless all targets exclude it. */
+export interface UnsavedData {
+  readonly hasTarget: boolean
+  /** A backup could have these. */
+  readonly volumes: readonly string[]
+  readonly leftOut: readonly Omission[]
+}
+
 /** Data of a unit for which the cluster has no volume that it could export. */
 export type OtherData =
   | { readonly reason: 'host-path' | 'disposable' | 'uploaded'; readonly path: string }

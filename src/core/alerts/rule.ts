@@ -58,7 +58,7 @@ export interface ClusterFacts {
   /** `key` does not reveal the target's URL. */
   readonly backupTargets: readonly (Pick<
     BackupTarget,
-    'dueMs' | 'success' | 'failure' | 'retentionFailure'
+    'dueMs' | 'success' | 'failure' | 'retentionFailure' | 'verification'
   > & {
     readonly key: string
   })[]

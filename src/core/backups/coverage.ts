@@ -1,8 +1,15 @@
 /** Compares what a backup can have with the data that the cluster's units keep. */
-import { type Omission, omissionReasons, type OtherData } from '../../base/backups/omissions.ts'
+import {
+  isAccepted,
+  type Omission,
+  omissionReasons,
+  type OtherData,
+  type UnsavedData,
+} from '../../base/backups/omissions.ts'
 import { globMatches } from '../../base/text/glob.ts'
 import { isHostPathsVolume } from '../../base/units/resources.ts'
-import type { BackupSettings } from '../records/schemas/backup.ts'
+import type { BackupSettings, BackupTarget } from '../records/schemas/backup.ts'
+import type { VolumeRecord } from '../records/schemas/unit.ts'
 
 /** What a unit keeps outside the volumes that have records. */
 export interface DataUser {
@@ -59,5 +66,29 @@ export function coverageOf(
   return {
     volumes: [...volumes],
     leftOut: [...leftOut.values()].toSorted((a, b) => rankOf(a) - rankOf(b)),
+  }
+}
+
+const everything = { volumes: ['*'], excluded: [] }
+
+export function findUnsavedData(
+  targets: readonly BackupTarget[],
+  volumes: readonly VolumeRecord[],
+  users: readonly DataUser[],
+): UnsavedData {
+  const recorded = volumes
+    .filter(({ state }) => state !== 'missing')
+    .map(({ name }) => ({ name, isOrphaned: false }))
+  const hasTarget = targets.length > 0
+  const settings = hasTarget ? targets.map((each) => each.settings) : [everything]
+  const coverages = settings.map((each) => coverageOf(each, recorded, users))
+  const wanted = new Set(coverages.flatMap((each) => each.volumes))
+  const saved = targets.flatMap(({ success }, at) =>
+    success === undefined ? [] : (success.volumes ?? coverages[at]?.volumes ?? []),
+  )
+  return {
+    hasTarget,
+    volumes: [...wanted.difference(new Set(saved))].toSorted(),
+    leftOut: coverages.flatMap((each) => each.leftOut).filter((each) => !isAccepted(each)),
   }
 }

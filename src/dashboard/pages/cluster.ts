@@ -99,7 +99,7 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, silences, racks, addresses, jobs, applications, events, graphs }: Details,
+  { alerts, silences, racks, addresses, backups, jobs, applications, events, graphs }: Details,
   machines: number,
   frame: PageChrome,
 ): Markup {
@@ -143,8 +143,18 @@ function detailsOf(
         ),
       ),
     ),
+    backups.length > 0 && card('Backups', code('jangada backup ls'), ...backups.map(backupLine)),
     graphsCard(graphs),
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
+  )
+}
+
+function backupLine({ startedMs, verifiedMs, hasFailed }: Details['backups'][number]): Markup {
+  const when = (atMs: number | null) => (atMs === null ? 'never' : age(atMs, ' ago'))
+  return p(
+    { class: 'empty' },
+    join('Last backup: ', when(startedMs), '. Verified: ', when(verifiedMs), '.'),
+    hasFailed && b(' A backup, its verification or its cleanup has failed.'),
   )
 }
 

@@ -2,9 +2,10 @@
 import { omissionLines } from '../../base/backups/omissions.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { listNames } from '../../base/text/text.ts'
+import { utcText } from '../../base/units/schedules.ts'
 import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
-import type { BackupSettings } from '../../core/records/schemas/backup.ts'
+import { type BackupSettings, savedVolumesMax } from '../../core/records/schemas/backup.ts'
 import { stoppingUnitsOf } from '../../core/volumes/bundles.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
 import { awaitOperation } from '../volumes/client.ts'
@@ -18,6 +19,7 @@ import {
   type Manifest,
   recordsFile,
   unprotectedOf,
+  volumesIn,
 } from './manifests.ts'
 import {
   blobsOf,
@@ -29,7 +31,7 @@ import {
   type SavedRecords,
 } from './records.ts'
 import { removeOldBackups } from './retention.ts'
-import { targetKeyOf } from './tasks.ts'
+import { targetKeyOf, verifiesTarget } from './tasks.ts'
 import { endsAttempt, forEachBundle, requireNoErrors, type Work } from './work.ts'
 
 /** If a volume or a blob cannot be read, it stores all others as a partial backup, and then rejects. */
@@ -45,6 +47,11 @@ export async function backUp(work: Work): Promise<void> {
     id = await backups.writeManifest(manifest)
     await requireStoredParts(work, id, manifest)
     requireNoErrors(errors, `backup ${id} is partial, and lacks`, 'run "jangada backup run"')
+    const { revision } = manifest
+    const volumes = volumesIn({ manifest, lost: [] })
+    await work.update({
+      saved: volumes.length > savedVolumesMax ? { revision } : { revision, volumes },
+    })
     const isComplete = unprotectedOf(manifest.leftOut).length === 0
     notes.unshift(
       `Backup ${id} is ${isComplete ? 'complete' : 'limited: units keep data that it does not have'}`,
@@ -157,12 +164,24 @@ function writeVolumes(work: Work, manifest: Manifest, volumes: readonly string[]
   )
 }
 
+/** A restore passes over a backup that is gone or has lost a part. An intact older one must not hide that loss. */
+async function requireLastSuccess({ store, task, clusterId }: Work, found: Inspected) {
+  const target = (await readRecord(store, keyspace.backupTargets, targetKeyOf(task.url)))?.value
+  if (target?.success === undefined || !verifiesTarget(task, target)) return
+  if (found.clusterId === clusterId && found.revision >= target.success.revision) return
+  const message = `the target has lost all or part of the backup of ${utcText(target.success.startedMs)}; a restore would take ${describeBackup(found)}`
+  const hint = 'run "jangada backup run", and then "jangada backup verify"'
+  throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint })
+}
+
 /** Checks the structure of the whole repository, and reads every byte of one backup. */
 export async function verify(work: Work): Promise<void> {
   const { backups, notes } = work
   const { backup, warnings } = await findBackup(work)
   const { manifest } = backup
   await work.update({ warnings, step: 'repository' })
+  await requireLastSuccess(work, backup)
+  // This reads the index from the target, like a new cluster. The other calls may take it from the voter's cache.
   await backups.repository.check()
   for (const file of Object.keys(manifest.parts)) {
     await work.update({ step: file })

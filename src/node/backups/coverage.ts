@@ -12,6 +12,7 @@ import { mountTargetsOf, normalizeTarget } from '../../core/units/docker/volumes
 import { requestOnAnyMachine } from '../../core/units/privileged-settings.ts'
 import { isOrphaned } from '../../core/volumes/begin.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
+import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import type { StoreContext } from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
@@ -25,6 +26,20 @@ export async function readCoverage(
   earlier: readonly Omission[] = [],
 ): Promise<Coverage> {
   const { cluster, model } = await readVolumeModel(context)
+  const users = await readDataUsers(context, cluster, earlier)
+  const recorded = model.records.volumes.map(({ value }) => ({
+    name: value.name,
+    isOrphaned: isOrphaned(value, model.situationOf(value.name)),
+  }))
+  return coverageOf(settings, recorded, users)
+}
+
+/** Needs no quorum. */
+export async function readDataUsers(
+  context: Pick<StoreContext, 'store' | 'clock'>,
+  cluster: ClusterRecords,
+  earlier: readonly Omission[] = [],
+): Promise<DataUser[]> {
   const slices = new TimeSlices(context.clock)
   const users: DataUser[] = []
   const services = new Map<string, string>()
@@ -58,11 +73,7 @@ export async function readCoverage(
     users.push({ service: value.name, otherData, anonymousVolumePaths: [] })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
-  const recorded = model.records.volumes.map(({ value }) => ({
-    name: value.name,
-    isOrphaned: isOrphaned(value, model.situationOf(value.name)),
-  }))
-  return coverageOf(settings, recorded, users)
+  return users
 }
 
 /** Whether the unit's file mounts something at `path` that takes the place of an anonymous volume. */

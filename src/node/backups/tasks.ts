@@ -1,12 +1,14 @@
 /** The transactions that begin and end the task of backups, and what the API, the leader and the worker share. */
+import { assert } from '../../base/assert.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
+import { verificationAfter, verificationAfterBackup } from '../../core/backups/verification.ts'
 import { textMax } from '../../core/records/fields.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { BackupTask } from '../../core/records/schemas/backup.ts'
+import type { BackupTarget, BackupTask } from '../../core/records/schemas/backup.ts'
 import type { VolumeProblem } from '../../core/records/schemas/volume.ts'
 import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -35,9 +37,9 @@ export async function readyVoters(store: RecordReader): Promise<string[]> {
   return machines.flatMap((each) => (each?.value.status === 'ready' ? each.value.id : []))
 }
 
-/** Throws JGD_CONFLICT while a task runs. */
+/** Throws JGD_CONFLICT while a task runs that does not give way. */
 export function requireNoTask(last: Stored<BackupTask> | undefined): void {
-  if (last === undefined || last.value.endedMs !== undefined) return
+  if (last === undefined || last.value.endedMs !== undefined || last.value.isRoutine) return
   throw new JangadaError('JGD_CONFLICT', `${describeTask(last.value)} is still running`, {
     hint: 'wait for it, or run "jangada backup cancel"',
   })
@@ -79,22 +81,42 @@ export async function decideEnd(
   const then = [keyspace.backupTasks.put({ ...task, endedMs, ...(error && { error }) }, 'current')]
   if (task.isDryRun !== true) then.push(putEvent(context, eventOf(task, error)))
   const target = await readLocalRecord(context.store, keyspace.backupTargets, key)
-  if (target !== undefined && task.kind === 'backup' && cause !== cancelled) {
-    const { failure: _failure, retentionFailure: earlier, ...rest } = target.value
-    const retentionFailure = task.retention ? task.retention.error : earlier
-    const success = { startedMs: task.startedMs, endedMs }
-    const next = error
-      ? { ...rest, failure: error }
-      : { ...rest, success, dueMs: await requireNextRun(rest.settings, endedMs) }
+  const isCancelled = cause === cancelled
+  if (target !== undefined && task.kind === 'backup' && !isCancelled)
     then.push(
-      keyspace.backupTargets.put({ ...next, ...(retentionFailure && { retentionFailure }) }, key),
+      keyspace.backupTargets.put(await afterBackup(target.value, task, error, endedMs), key),
     )
+  if (target && verifiesTarget(stored.value, target.value) && (task.isRoutine || !isCancelled)) {
+    const outcome = isCancelled ? 'cancelled' : (error ?? 'intact')
+    const verification = verificationAfter(target.value.verification, outcome, endedMs)
+    then.push(keyspace.backupTargets.put({ ...target.value, verification }, key))
   }
   const compare = [
     unchanged(stored.key, stored),
     unchanged(keyspace.backupTargets.key(key), target),
   ]
   return { value: undefined, compare, then }
+}
+
+async function afterBackup(
+  { failure: _failure, retentionFailure: earlier, ...rest }: BackupTarget,
+  { retention, saved, startedMs }: BackupTask,
+  error: VolumeProblem | undefined,
+  endedMs: number,
+): Promise<BackupTarget> {
+  const retentionFailure = retention ? retention.error : earlier
+  const target = { ...rest, ...(retentionFailure && { retentionFailure }) }
+  if (error !== undefined) return { ...target, failure: error }
+  assert(saved !== undefined, 'a backup that succeeds has recorded what it has')
+  const dueMs = await requireNextRun(target.settings, endedMs)
+  const verification = verificationAfterBackup(target.verification, endedMs, dueMs)
+  return { ...target, success: { startedMs, endedMs, ...saved }, dueMs, verification }
+}
+
+/** Whether the task reads the target's newest backup with the cluster's own keys. A mistyped passphrase is no fault of the target. */
+export function verifiesTarget(task: BackupTask, { success, sealed }: BackupTarget): boolean {
+  if (task.kind !== 'verify' || task.backup !== undefined || success === undefined) return false
+  return task.isRoutine === true || task.sealed === sealed
 }
 
 function eventOf(task: BackupTask, error: VolumeProblem | undefined): NewEvent {

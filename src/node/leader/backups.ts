@@ -1,5 +1,6 @@
-/** Begins the backups that are due, and keeps a voter working on the task until it has ended. */
+/** Begins the backups and verifications that are due, and keeps a voter working on the task until it has ended. */
 import { describeError, JangadaError } from '../../base/errors.ts'
+import { isVerificationDue } from '../../core/backups/verification.ts'
 import { backupTargets, backupTasks } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { BackupTarget, BackupTask } from '../../core/records/schemas/backup.ts'
@@ -69,11 +70,8 @@ export function backupController(
     answeredMs = clock.monotonicMs()
     const nowMs = clocks.wallMs()
     if (nowMs === undefined || clock.monotonicMs() - busyMs < checkEveryMs) return
-    // The longest wait first, so that a target whose backups outlast their interval does not starve the others.
-    for (const target of targets.toSorted((a, b) => a.value.dueMs - b.value.dueMs)) {
-      const decision = await decideDue(context, target, last, nowMs)
-      if (decision !== undefined) return commit(decision)
-    }
+    const decision = await decideNext(context, targets, last, nowMs)
+    if (decision !== undefined) await commit(decision)
   }
 
   const retry = { message: 'cannot run the backups', afterMs: 1000 }
@@ -81,6 +79,38 @@ export function backupController(
   const targetView = new RecordView(backupTargets, runner.wake)
   const taskView = new RecordView(backupTasks, runner.wake)
   return { start: () => followViews(context, leaderTerm, [targetView, taskView]) }
+}
+
+/** If backups and verifications are both due, they take turns. */
+async function decideNext(
+  context: ControllerContext,
+  targets: readonly Stored<BackupTarget>[],
+  last: Stored<BackupTask> | undefined,
+  nowMs: number,
+) {
+  const unverified = targets.find(({ value }) => isVerificationDue(value.verification, nowMs))
+  if (unverified && last?.value.kind === 'backup') return decideVerify(context, unverified, last)
+  // The longest wait first, so that a target whose backups outlast their interval does not starve the others.
+  for (const target of targets.toSorted((a, b) => a.value.dueMs - b.value.dueMs)) {
+    const decision = await decideDue(context, target, last, nowMs)
+    if (decision !== undefined) return decision
+  }
+  return unverified && decideVerify(context, unverified, last)
+}
+
+function decideVerify(
+  context: ControllerContext,
+  target: Stored<BackupTarget>,
+  last: Stored<BackupTask> | undefined,
+) {
+  const { url, sealed, machine } = target.value
+  const place = { url, sealed, ...(machine && { machine }) }
+  const { compare, then } = decideBegin(context, last, {
+    kind: 'verify',
+    isRoutine: true,
+    ...place,
+  })
+  return { compare: [unchanged(target.key, target), ...compare], then }
 }
 
 /** A backup that was missed runs once, however late. */

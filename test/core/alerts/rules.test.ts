@@ -8,6 +8,7 @@ import {
   quorumAtRisk,
   quorumLost,
 } from '../../../src/core/alerts/cluster-rules.ts'
+import { backupFailed } from '../../../src/core/alerts/backup-rules.ts'
 import { jobFailed, jobNotPlaced, scheduleStalled } from '../../../src/core/alerts/job-rules.ts'
 import {
   diskFillingUp,
@@ -208,6 +209,15 @@ t.test('the failed jobs of a schedule share one alert, until a later job succeed
   }
   t.same(subjectsAfter('succeeded', 'failed', 'failed', 'stopped', 'running'), ['schedule:backup'])
   t.same(subjectsAfter('failed', 'succeeded'), [])
+})
+
+t.test('a verification that never ends is a problem after a week', async (t) => {
+  const countAfter = (days: number): number =>
+    problemsOf(backupFailed, {
+      backupTargets: [{ key: 'a', dueMs: 0, verification: { dueMs: 0 } }],
+      commonWallMs: days * 86_400_000,
+    }).length
+  t.same([countAfter(6), countAfter(8)], [0, 1])
 })
 
 t.test('a schedule is stalled after one failed run, or three skipped ones', async (t) => {

@@ -1,4 +1,5 @@
 /** The findings of `jangada doctor`: the checks of each machine, its conditions, and the cluster as a whole. */
+import type { UnsavedData } from '../../../base/backups/omissions.ts'
 import { shortIdDigits } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { cutText, listNames } from '../../../base/text/text.ts'
@@ -15,6 +16,7 @@ export interface CheckedCluster {
   readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
+  readonly unsaved: UnsavedData
   /** The short ids of machines in unit files, each with one of its units. */
   readonly shortIds: ReadonlyMap<string, string>
 }
@@ -48,6 +50,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   return groupFindings([
     ...checkWholeCluster(cluster, ready),
     ...checkShortIds(cluster),
+    ...checkBackups(cluster.unsaved),
     ...of(lost, ({ drain }) => [drain === undefined ? machineLost : machineInMaintenance]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
@@ -130,6 +133,21 @@ function* checkWholeCluster(
   if (versions.length > 1) {
     const problem = `the machines run different versions of Jangada: ${listNames(versions)}`
     yield finding('warning', 'MixedVersions', problem, 'jangada cluster upgrade status')
+  }
+}
+
+function* checkBackups({ hasTarget, volumes, leftOut }: UnsavedData): Generator<Finding> {
+  const add = 'jangada backup add TARGET'
+  if (volumes.length > 0) {
+    const problem = `these volumes have no current backup: ${listNames(volumes)}`
+    yield finding('warning', 'NoBackup', problem, hasTarget ? 'jangada backup run' : add)
+  }
+  // Bug reports include the findings, so these do not quote the paths of a unit file.
+  const owners = new Set(leftOut.map(({ name }) => name.replace(/:\/.*/s, '')))
+  if (owners.size > 0) {
+    const problem = `backups cannot have all data of ${listNames([...owners].toSorted())}`
+    const next = `"${add}" names the data and the remedy; --exclude accepts the risk`
+    yield finding('warning', 'DataOutsideBackups', problem, next)
   }
 }
 

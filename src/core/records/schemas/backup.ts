@@ -8,6 +8,8 @@ import { volumeName, volumeProblemSchema } from './volume.ts'
 export const backupTargetsMax = 8
 /** A task keeps only its first notes. */
 export const notesMax = 32
+/** Keeps a record far below the limit of the store. */
+export const savedVolumesMax = 1000
 
 const kept = Type.Integer({ minimum: 0, maximum: 1000 })
 const patterns = Type.Array(Type.String({ maxLength: 255 }), { maxItems: 64 })
@@ -29,6 +31,14 @@ export const backupSettingsSchema = Type.Object({
 })
 export type BackupSettings = Type.Static<typeof backupSettingsSchema>
 
+/** What a whole backup has. */
+const savedSchema = Type.Object({
+  /** That of its manifest. */
+  revision: count,
+  /** Absent if there are too many. */
+  volumes: Type.Optional(Type.Array(text, { maxItems: savedVolumesMax })),
+})
+
 /**
  * `/jangada/trust/backup-targets/HASH`: a restic repository to which the cluster writes. The API writes the settings,
  * the leader the progress of the schedule, and the end of a task the rest.
@@ -44,11 +54,21 @@ export const backupTargetSchema = Type.Object({
   ...Type.Pick(scheduleStatusSchema, ['checkedMs', 'handledRanges']).properties,
   /** The first scheduled time after the last successful backup, or after `activeSinceMs`. */
   dueMs: timeMs,
-  success: Type.Optional(Type.Object({ startedMs: timeMs, endedMs: timeMs })),
+  success: Type.Optional(
+    Type.Object({ startedMs: timeMs, endedMs: timeMs, ...savedSchema.properties }),
+  ),
   /** Why the last backup has failed. */
   failure: Type.Optional(volumeProblemSchema),
   /** Why old backups were not removed at the last attempt. */
   retentionFailure: Type.Optional(volumeProblemSchema),
+  /** Present after the first success. See `core/backups/verification.ts`. */
+  verification: Type.Optional(
+    Type.Object({
+      dueMs: timeMs,
+      succeededMs: Type.Optional(timeMs),
+      failure: Type.Optional(volumeProblemSchema),
+    }),
+  ),
 })
 export type BackupTarget = Type.Static<typeof backupTargetSchema>
 
@@ -86,6 +106,8 @@ export const backupTaskSchema = Type.Object({
   /** The leader chooses the machine, and another one if it stops answering, unless the task `isPinned`. */
   machine: Type.Optional(hexId),
   isPinned: Type.Boolean(),
+  /** A verification that the leader has begun. It gives way to any task of an operator, and then begins again. */
+  isRoutine: Type.Optional(Type.Boolean()),
   /** How often a node has begun the work. */
   attempts: count,
   startedMs: timeMs,
@@ -98,6 +120,8 @@ export const backupTaskSchema = Type.Object({
   notes: Type.Array(text, { maxItems: notesMax }),
   /** Why `backup` may not be what the operator expects: others were passed over, or it lacks volumes. */
   warnings: Type.Optional(Type.Array(text, { maxItems: notesMax })),
+  /** Present once a whole backup is stored. */
+  saved: Type.Optional(savedSchema),
   /** Present once a backup has tried to remove old ones. */
   retention: Type.Optional(Type.Object({ error: Type.Optional(volumeProblemSchema) })),
   endedMs: Type.Optional(timeMs),

@@ -62,10 +62,11 @@ const targetSchema = namedSchema('BackupTarget', 'A repository to which the clus
     'success',
     'failure',
     'retentionFailure',
+    'verification',
   ]).properties,
 })
 const taskSchema = namedSchema('BackupTask', 'It has ended when it has `endedMs`.', {
-  ...Type.Omit(schemas.backupTaskSchema, ['v', 'sealed']).properties,
+  ...Type.Omit(schemas.backupTaskSchema, ['v', 'sealed', 'saved']).properties,
 })
 export type BackupTaskRow = Shape<typeof taskSchema>
 const statusSchema = namedSchema('BackupStatus', 'The targets, and the running or last task.', {
@@ -280,7 +281,7 @@ async function addTarget(context: ApiContext, source: BackupSource, given: schem
     const found = all.find(({ value }) => value.url === source.url)
     if (found === undefined && all.length >= schemas.backupTargetsMax)
       throw new JangadaError('JGD_TOO_MANY', `the limit is ${schemas.backupTargetsMax} targets`)
-    const { success, failure, retentionFailure } = found?.value ?? {}
+    const { success, failure, retentionFailure, verification } = found?.value ?? {}
     const activeSinceMs = clock.wallMs()
     const value: schemas.BackupTarget = {
       v: 1,
@@ -291,6 +292,7 @@ async function addTarget(context: ApiContext, source: BackupSource, given: schem
       ...(success && { success }),
       ...(failure && { failure }),
       ...(retentionFailure && { retentionFailure }),
+      ...(verification && { verification }),
       dueMs: await requireNextRun(settings, activeSinceMs),
     }
     const key = tasks.targetKeyOf(source.url)
@@ -308,11 +310,15 @@ const removeTarget = (context: ApiContext, url: string): Promise<void> =>
   commitAndAwaitApplied(context.store, async () => {
     const found = await requireTarget(context, url)
     const last = await readRecord(context.store, backupTasks, 'current')
-    if (last?.value.url === url) tasks.requireNoTask(last)
+    const isInUse = last?.value.url === url && last.value.endedMs === undefined
+    if (isInUse) tasks.requireNoTask(last)
+    // The worker of a routine verification stops when its record is gone.
+    const keys = isInUse ? [found.key, last.key] : [found.key]
+    const deletions = keys.map((key) => ({ kind: 'delete', key }) as const)
     const message = `backups no longer go to ${url}`
     const event = putEvent(context, { kind: 'backup.target-changed', severity: 'info', message })
     const compare = [unchanged(found.key, found), unchanged(backupTasks.key('current'), last)]
-    return { value: undefined, compare, then: [{ kind: 'delete', key: found.key }, event] }
+    return { value: undefined, compare, then: [...deletions, event] }
   })
 
 async function planBackup(context: ApiContext, settings: schemas.BackupSettings) {

@@ -1,12 +1,14 @@
 /** The route of `jangada doctor`: asks all machines for their facts, and judges them and the cluster. */
 import * as Type from 'typebox'
 import { statusOf } from '../../../base/machines/status.ts'
+import { findUnsavedData } from '../../../core/backups/coverage.ts'
 import { checkCluster } from '../../../core/conditions/checks/cluster.ts'
 import type { Inspection } from '../../../core/conditions/checks/inspection.ts'
-import { receivers } from '../../../core/records/keyspace.ts'
+import { backupTargets, receivers } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { waitAtMost } from '../../../ports/clock.ts'
 import { inspectCall } from '../../agent/status/inspection.ts'
+import { readDataUsers } from '../../backups/coverage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -64,8 +66,20 @@ async function runChecks(context: ApiContext): Promise<ChecksResponse> {
   const hasReceivers = (await listRecords(context.store, receivers, 'local')).length > 0
   const isStoreFull = records.storeFull !== undefined
   const shortIds = shortIdsIn(records)
+  const targets = (await listRecords(context.store, backupTargets, 'local')).map(
+    ({ value }) => value,
+  )
+  const unsaved = findUnsavedData(targets, records.volumes, await readDataUsers(context, records))
   return {
-    findings: checkCluster({ machines, inspections, quorum, isStoreFull, hasReceivers, shortIds }),
+    findings: checkCluster({
+      machines,
+      inspections,
+      quorum,
+      isStoreFull,
+      hasReceivers,
+      shortIds,
+      unsaved,
+    }),
     checked: ready.flatMap(({ id, name }) => {
       const found = inspections.get(id)
       return found ? { name, kernel: found.kernel, engine: found.engine?.version ?? null } : []

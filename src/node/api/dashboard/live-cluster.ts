@@ -30,6 +30,7 @@ export class LiveCluster {
   readonly alertTimers = this.#view(keyspace.alertTimers)
   readonly silences = this.#view(keyspace.silences)
   readonly addresses = this.#view(keyspace.floatingAddresses)
+  readonly backupTargets = this.#view(keyspace.backupTargets)
   readonly admissions = this.#view(keyspace.admissions)
   readonly jobs = this.#view(keyspace.jobs)
   /**

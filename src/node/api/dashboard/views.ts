@@ -242,6 +242,12 @@ export interface ClusterPage {
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineTile[] }[]
         /** `holder` is the name of a machine, or null if no machine holds the floating address. */
         readonly addresses: readonly { readonly address: string; readonly holder: string | null }[]
+        /** One for each target. Empty unless the viewer has the scope `read`, without limits. */
+        readonly backups: readonly {
+          readonly startedMs: number | null
+          readonly verifiedMs: number | null
+          readonly hasFailed: boolean
+        }[]
         /** The running jobs. */
         readonly jobs: Paged<JobItem>
         readonly applications: Paged<ServiceItem>

@@ -169,6 +169,7 @@ async function renderStatusFor(
   const filtered = {
     ...snapshot,
     records: visibility.visible,
+    backups: [],
     services: visibleServiceRows(snapshot.services, visibility),
     events: visibility.visibleEvents(snapshot.events),
   }

@@ -16,6 +16,7 @@ import {
 } from '../response-schemas.ts'
 import { nullable, type Shape } from '../responses.ts'
 import { serviceRowSchema } from '../services/response-schemas.ts'
+import { backupSummarySchema } from './backup-rows.ts'
 
 /** At a given revision, every node returns the same status, except for `node` and `stale`. */
 const statusHeadSchema = Type.Object({
@@ -50,6 +51,7 @@ export const statusReportSchema = namedSchema('StatusReport', 'The status of the
   units: list(unitRowSchema),
   events: list(publicEventSchema, 'The latest events, oldest first.'),
   boots: list(bootRowSchema, 'The machines that are booting, or have booted, over the network.'),
+  backups: list(backupSummarySchema, 'Empty in the public status, and for a limited token.'),
   systemImages: list(
     Type.Object({
       date: string('The day of the Debian archives from which the image was built.'),

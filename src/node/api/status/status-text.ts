@@ -117,6 +117,7 @@ function* listsYielding(snapshot: StatusSnapshot, audience: Audience): Generator
     services: shouldRedactMessages ? yield* mapYielding(services, publicServiceRow) : services,
     units: shouldRedactMessages ? yield* mapYielding(rows, publicUnitRow) : rows,
     machines: yield* machineRowsYielding(records, snapshot.placed),
+    backups: shouldRedactMessages ? [] : snapshot.backups,
     systemImages: shouldRedactMessages ? [] : runningImages(records.machines.values()),
     addresses: addressRows(snapshot.addresses, records.machines),
     events: shouldRedactMessages

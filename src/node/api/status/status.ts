@@ -7,7 +7,12 @@ import { isJangadaError } from '../../../base/errors.ts'
 import { revision } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
-import { floatingAddresses, jobs, placements } from '../../../core/records/keyspace.ts'
+import {
+  backupTargets,
+  floatingAddresses,
+  jobs,
+  placements,
+} from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { FloatingAddressRecord } from '../../../core/records/schemas/floating-address.ts'
 import {
@@ -20,6 +25,7 @@ import { lastPartOf, listAll, listRecords } from '../../cluster-state/follow.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
 import type { UnitRow } from '../response-schemas.ts'
+import { type BackupSummary, backupSummary } from './backup-rows.ts'
 import type { StatusCounts, StatusHead, StoreStatus } from './response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { stalenessOf } from '../rows.ts'
@@ -35,6 +41,7 @@ interface CachedStatus {
   readonly placed: readonly { readonly key: string }[] | undefined
   readonly services: readonly ServiceRow[]
   readonly addresses: readonly FloatingAddressRecord[]
+  readonly backups: readonly BackupSummary[]
   readonly events: readonly EventRecord[]
   readonly view: MemberView
   /** When this state was last known to be current, on the monotonic clock. */
@@ -98,7 +105,9 @@ export class StatusSource {
     const services = await readServiceRows(store, at, selection.prefixes)
     const stored = await listRecords(store, floatingAddresses, 'local', { at })
     const addresses = stored.map(({ value }) => value)
-    return { records, placed, services, addresses, events, view, atMs }
+    const targets = await listRecords(store, backupTargets, 'local', { at })
+    const backups = targets.map(({ value }) => backupSummary(value))
+    return { records, placed, services, addresses, backups, events, view, atMs }
   }
 
   #toSnapshot(status: CachedStatus): StatusSnapshot {

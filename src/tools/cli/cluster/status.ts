@@ -79,6 +79,12 @@ function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report
   return `${sizeText(usedBytes)} of ${sizeText(userQuotaBytes)}${full}`
 }
 
+function backupText({ startedMs, verifiedMs }: Report['backups'][number], nowMs: number): string {
+  if (startedMs === null) return 'none yet'
+  const verified = verifiedMs === null ? 'never verified' : `verified ${agoText(verifiedMs, nowMs)}`
+  return `${agoText(startedMs, nowMs)}, ${verified}`
+}
+
 function clusterLines(report: Report, nowMs: number): string[] {
   const { node, leader, members, machines, services, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
@@ -101,6 +107,7 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ...serviceCounts(services),
     ...jobRows(units),
     ...(encryption === undefined ? [] : [['overlay', encryption]]),
+    ...report.backups.map((each) => ['backup', backupText(each, nowMs)]),
     ['store', storeText(report)],
     ['revision', String(report.revision)],
   ]
@@ -128,7 +135,7 @@ function jobRows(units: Report['units']): string[][] {
   return [['jobs', `${listNames(names)}: ${placed} of ${instances.length} instances placed`]]
 }
 
-function clusterProblems({ stale, store, machines, addresses }: Report): string[] {
+function clusterProblems({ stale, store, machines, addresses, backups }: Report): string[] {
   const lost = machines.filter((machine) => machine.status === 'lost')
   const ready = machines.filter((machine) => machine.status === 'ready')
   return [
@@ -141,6 +148,9 @@ function clusterProblems({ stale, store, machines, addresses }: Report): string[
     ...addresses
       .filter(({ holder }) => holder === null)
       .map(({ address }) => `no machine can hold ${address}; see jangada docs addresses`),
+    ...(backups.some(({ hasFailed }) => hasFailed)
+      ? ['a backup, its verification or its cleanup has failed; see jangada backup ls']
+      : []),
     ...lost.map(
       (machine) =>
         `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${shellSafeMachineName(machine)} --force"`,

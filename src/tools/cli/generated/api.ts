@@ -550,6 +550,16 @@ export interface BackupStatus {
   task?: BackupTask
 }
 
+/** The backups to one target. */
+export interface BackupSummary {
+  /** When the last successful backup began. In Unix milliseconds. */
+  startedMs: number | null
+  /** When a verification last succeeded. In Unix milliseconds. */
+  verifiedMs: number | null
+  /** The last backup, verification or removal of old backups has failed. */
+  hasFailed: boolean
+}
+
 /** A repository to which the cluster writes. */
 export interface BackupTarget {
   /** @maxLength 1024 */
@@ -595,6 +605,10 @@ export interface BackupTarget {
     startedMs: number
     /** @min 0 */
     endedMs: number
+    /** @min 0 */
+    revision: number
+    /** @maxItems 1000 */
+    volumes?: readonly string[]
   }
   failure?: {
     /** @maxLength 1024 */
@@ -615,6 +629,22 @@ export interface BackupTarget {
     hint?: string
     /** The move is no longer needed. */
     hasDrainEnded?: true
+  }
+  verification?: {
+    /** @min 0 */
+    dueMs: number
+    /** @min 0 */
+    succeededMs?: number
+    failure?: {
+      /** @maxLength 1024 */
+      code: string
+      /** @maxLength 1024 */
+      message: string
+      /** @maxLength 1024 */
+      hint?: string
+      /** The move is no longer needed. */
+      hasDrainEnded?: true
+    }
   }
 }
 
@@ -654,6 +684,7 @@ export interface BackupTask {
   /** @pattern ^[0-9a-f]{32}$ */
   machine?: string
   isPinned: boolean
+  isRoutine?: boolean
   /** @min 0 */
   attempts: number
   /** @min 0 */
@@ -3191,6 +3222,8 @@ export interface PublicStatusReport {
   events: readonly PublicEvent[]
   /** The machines that are booting, or have booted, over the network. */
   boots: readonly BootRow[]
+  /** Empty in the public status, and for a limited token. */
+  backups: readonly BackupSummary[]
   /** The oldest first. Empty in the public status. */
   systemImages: readonly {
     /** The day of the Debian archives from which the image was built. */
@@ -4270,6 +4303,8 @@ export interface StatusReport {
   events: readonly PublicEvent[]
   /** The machines that are booting, or have booted, over the network. */
   boots: readonly BootRow[]
+  /** Empty in the public status, and for a limited token. */
+  backups: readonly BackupSummary[]
   /** The oldest first. Empty in the public status. */
   systemImages: readonly {
     /** The day of the Debian archives from which the image was built. */

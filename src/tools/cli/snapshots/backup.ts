@@ -225,6 +225,16 @@ function gapLines({ id, gaps }: BackupRow): string[] {
   return lines.map((line) => `${id}: ${line}`)
 }
 
+function verificationText(
+  { succeededMs, dueMs, failure }: NonNullable<AddedBackupTarget['target']['verification']>,
+  nowMs: number,
+): string {
+  const last =
+    succeededMs === undefined ? 'never verified' : `verified ${agoText(succeededMs, nowMs)}`
+  const failed = failure ? `; the last one has failed: ${failure.message}` : ''
+  return `${last}; a verification is due at ${utcText(dueMs)}${failed}`
+}
+
 const ls = defineCommand({
   command: 'ls [target]',
   describe: 'List the backups of all targets, or of any repository',
@@ -239,11 +249,13 @@ const ls = defineCommand({
     const node = openNode(args)
     const { targets, task } = await node.getBackupStatus()
     const nowMs = environment.wallMs()
-    for (const { url, dueMs, failure, retentionFailure } of json ? [] : targets) {
+    for (const { url, dueMs, failure, retentionFailure, verification } of json ? [] : targets) {
       const failed = failure ? `; the last one has failed: ${failure.message}` : ''
       environment.stderr(`${url}: a backup is due at ${utcText(dueMs)}${failed}\n`)
       if (retentionFailure !== undefined)
         environment.stderr(`${url}: old backups were not removed: ${retentionFailure.message}\n`)
+      if (verification !== undefined)
+        environment.stderr(`${url}: ${verificationText(verification, nowMs)}\n`)
     }
     if (!json && task && !task.endedMs)
       environment.stderr(`a ${task.kind} runs: ${progressText(task)}\n`)

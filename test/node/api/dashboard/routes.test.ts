@@ -3,6 +3,7 @@ import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { blobImageName } from '../../../../src/base/units/blobs.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
+import type { BackupTarget } from '../../../../src/core/records/schemas/backup.ts'
 import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
@@ -67,6 +68,39 @@ t.test('the page of a placed unit ranks the best other machine', async (t) => {
   const { text } = await open(node, '/unit?name=mail.service', reader)
   t.match(text, /\bn\d+: (it may run here|the first choice): /)
 })
+
+t.test(
+  'the first page shows readers when backups were verified, but not where they are',
+  async (t) => {
+    const node = await clusterFor(t)
+    const keep = { last: 1, daily: 0, weekly: 0, monthly: 0 }
+    const target: BackupTarget = {
+      v: 1,
+      url: '/mnt/vault',
+      settings: { cron: '0 3 * * *', timeZone: 'UTC', keep, volumes: ['*'], excluded: [] },
+      sealed: '',
+      activeSinceMs: 1,
+      handledRanges: [],
+      dueMs: 9,
+      success: { startedMs: 2, endedMs: 3, revision: 1 },
+      verification: {
+        dueMs: 9,
+        succeededMs: 4,
+        failure: { code: 'JGD_BACKUP_DAMAGED', message: '/mnt/vault' },
+      },
+    }
+    node.store.put(keyspace.backupTargets.put(target, 'a'))
+    const reader = withToken(await createTokenText(node, 'read'))
+    t.match((await open(node, '/', reader)).text, /Verified: <.*its cleanup has failed/)
+    for (const url of ['/', '/v1/status']) {
+      const { text } = await open(node, url, reader)
+      t.match(text, '"verifiedMs":4')
+      t.notMatch(text, '/mnt/vault')
+    }
+    for (const url of ['/', '/status'])
+      t.notMatch((await open(node, url, anonymous)).text, 'verifiedMs')
+  },
+)
 
 t.test('pages show a built image by its name', async (t) => {
   const node = await clusterFor(t)

@@ -5,6 +5,7 @@ import type { AlertRow, AlertsResponse, SilencesResponse } from '../../alerts/re
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { addressRows } from '../../network/address-rows.ts'
 import { memberRows } from '../../rows.ts'
+import { backupSummary } from '../../status/backup-rows.ts'
 import { countHealths, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage } from '../views.ts'
@@ -12,7 +13,7 @@ import { applicationItem, applicationsOf, servicesOf } from './applications.ts'
 import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
 import { machineTileBuilder } from './machines.ts'
-import { visibilityFor, latestEvents, pageOf, type PageSource } from './source.ts'
+import { visibilityFor, latestEvents, mayRead, pageOf, type PageSource } from './source.ts'
 
 const applicationsMax = 8
 const jobsMax = 5
@@ -73,6 +74,7 @@ function buildDetails(
     dependsOn: source.live.silences.revision,
   }
   const { silences = [] } = source.getCached<SilencesResponse>(request).value ?? {}
+  const targets = mayRead(source) && !overview.isLimited ? source.live.backupTargets.values : []
   return {
     silences: pageOf(silences, 1, (silence) => silence, silencesMax),
     alerts: pageOf(alerts, 1, (alert) => alert, alertsMax),
@@ -80,6 +82,7 @@ function buildDetails(
     addresses: addressRows(source.live.addresses.values, overview.records.machines).map(
       ({ address, holder }) => ({ address, holder: holder && (holder.name ?? 'another machine') }),
     ),
+    backups: targets.map(backupSummary),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
     applications: pageOf(
       applicationsOf(overview),

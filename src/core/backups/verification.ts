@@ -1,0 +1,37 @@
+/** Decides when the cluster reads the newest backup of a target back. */
+import type { BackupTarget } from '../records/schemas/backup.ts'
+import type { VolumeProblem } from '../records/schemas/volume.ts'
+
+const dayMs = 86_400_000
+/** A verification downloads the whole backup, and some servers charge for that. */
+const verifyEveryMs = 7 * dayMs
+/** The client of the backup reads its outcome first, also across a restart of its node. */
+const afterBackupMs = 300_000
+
+type Verification = BackupTarget['verification']
+
+/** A verification that would be due before the next backup follows this one, so that it has the most time. */
+export function verificationAfterBackup(
+  last: Verification,
+  endedMs: number,
+  nextBackupMs: number,
+): NonNullable<Verification> {
+  const soonMs = endedMs + afterBackupMs
+  if (last === undefined) return { dueMs: soonMs }
+  return last.dueMs > nextBackupMs ? last : { ...last, dueMs: Math.min(last.dueMs, soonMs) }
+}
+
+/** Only a success clears a failure: a new backup shares its data with the damaged one. */
+export function verificationAfter(
+  last: Verification,
+  outcome: 'intact' | 'cancelled' | VolumeProblem,
+  endedMs: number,
+): NonNullable<Verification> {
+  if (outcome === 'intact') return { dueMs: endedMs + verifyEveryMs, succeededMs: endedMs }
+  const retry = { ...last, dueMs: endedMs + dayMs }
+  return outcome === 'cancelled' ? retry : { ...retry, failure: outcome }
+}
+
+/** A time too far ahead was written by a wrong clock. */
+export const isVerificationDue = (state: Verification, nowMs: number): boolean =>
+  state !== undefined && (state.dueMs <= nowMs || state.dueMs > nowMs + 2 * verifyEveryMs)

@@ -1,0 +1,35 @@
+/** `doctor` found nothing wrong with a cluster whose data was in no backup. */
+import t from 'tap'
+import { addTarget } from '../../node/backups/fixture.ts'
+import { startUnit } from '../../sim/helpers/unit-helpers.ts'
+import { writerFile } from '../../sim/helpers/volume-helpers.ts'
+import { jangada } from '../../tools/cli/simulated-environment.ts'
+import * as f from './fixture.ts'
+
+t.setTimeout(300_000)
+
+const { cluster } = await f.startWithWorker()
+const doctor = async (of = cluster) => (await jangada(of, 'doctor')).out
+
+await t.test('a volume needs a backup that has it, or an exclusion', async (t) => {
+  t.match(await doctor(), 'no current backup: data\n  next: jangada backup run')
+  await f.backUp(cluster)
+  t.notMatch(await doctor(), 'backup')
+  await f.deployProject(cluster, 'shop', ['orders'])
+  t.match(await doctor(), 'no current backup: orders\n')
+  await addTarget(cluster, { excluded: ['orders'] })
+  t.notMatch(await doctor(), 'backup')
+})
+
+await t.test('a restored cluster makes no backups', async (t) => {
+  const next = await f.startNeighbour(cluster, 7)
+  t.notMatch(await doctor(next), 'backup')
+  t.match(await f.fromRepository(next, 'backup restore --volume data'), { code: 0 })
+  t.match(await doctor(next), 'no current backup: data\n  next: jangada backup add')
+})
+
+await t.test('a host path is in no backup, and that is known without a quorum', async (t) => {
+  await startUnit(cluster, 'wiki.service', writerFile('', ['/srv/wiki']))
+  for (const machine of cluster.machines.slice(1)) machine.losePower()
+  t.match(await doctor(), 'backups cannot have all data of wiki.service\n')
+})
