@@ -178,6 +178,7 @@ async function renderStatusFor(
   const filtered = {
     ...snapshot,
     records: visibility.visible,
+    backups: [],
     services: visibleServiceRows(snapshot.services, visibility),
     events: visibility.visibleEvents(snapshot.events),
   }
