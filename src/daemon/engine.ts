@@ -45,7 +45,7 @@ export function openEngine(
     volumes: dockerVolumes(connection),
     volumeStore: new SystemVolumeStore({ connection, poolDirectory: volumePool, signal }),
     socketServer: socketServer(path.join(path.dirname(socketPath), 'cluster-socket'), connection),
-    overlay: new KernelOverlay(),
+    overlay: new KernelOverlay(stateDirectory),
     resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),
     archives: dockerArchives(connection),
     blobDirectories: blobDirectories(path.join(stateDirectory, 'files')),

@@ -111,6 +111,12 @@ export interface OverlayPeer extends OverlayMachine {
   readonly transport: Transport
 }
 
+/** Where connections end after their translation. Without a port, all ports of the address. */
+export interface Destination {
+  readonly address: string
+  readonly port?: number
+}
+
 export interface PortRoute extends Omit<ServicePort, 'target'> {
   /** New connections are balanced across the backends. Never empty. */
   readonly backends: readonly { readonly address: string; readonly port: number }[]

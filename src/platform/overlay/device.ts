@@ -7,6 +7,7 @@ import { readdir, writeFile } from 'node:fs/promises'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { isIn, parseIpv4, type Subnet } from '../../base/network/ipv4.ts'
 import {
+  type Destination,
   type NetworkTables,
   overlayLinkPrefix,
   type OverlayMachine,
@@ -20,6 +21,12 @@ import type { OverlayDevice } from '../../ports/network/overlay.ts'
 import { runCommand } from '../commands.ts'
 import { readTextIfExists } from '../files/file-tree.ts'
 import { ensureChains } from '../network/iptables.ts'
+import {
+  changeConnections,
+  checkConnections,
+  deleteUntranslatedFlows,
+  resetConnections,
+} from './connections.ts'
 import { engineExemptions } from './engine-exemptions.ts'
 import {
   ipv6Rules,
@@ -35,6 +42,7 @@ import {
   forwardingTo,
   macOf,
   markOf,
+  openedUdpPorts,
   overlayRules,
   overlayTable,
   routesTo,
@@ -78,15 +86,22 @@ export class KernelOverlay implements OverlayDevice {
    * do not delay the next `apply`.
    */
   readonly #staleConnections = new Set<string>()
+  readonly #openedUdpPorts = new Set<number>()
   readonly #deleteTask = new CoalescedTask(async () => {
     const lines = [...this.#staleConnections]
     this.#staleConnections.clear()
-    if (lines.length === 0) return
-    // Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So `cat` provides a pipe. Failures
-    // are ignored, because the overlay works without conntrack.
-    const input = `${lines.join('\n')}\n`
-    await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
+    const ports = new Set(this.#openedUdpPorts)
+    this.#openedUdpPorts.clear()
+    // Failures are ignored, because the overlay works without conntrack.
+    await succeeds(changeConnections(lines))
+    await succeeds(deleteUntranslatedFlows(ports))
   })
+  readonly #codeDirectory: string
+
+  /** The first reset may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
+  constructor(codeDirectory: string) {
+    this.#codeDirectory = codeDirectory
+  }
 
   async apply(tables: OverlayTables): Promise<void> {
     const { own, publicKey, peers } = tables
@@ -107,6 +122,8 @@ export class KernelOverlay implements OverlayDevice {
         await connectWireguardPeers(tables)
       }
     }
+    for (const port of openedUdpPorts(haveMachinesChanged ? undefined : this.#tables, tables))
+      this.#openedUdpPorts.add(port)
     this.#deleteConnections(staleConnectionDeletions(this.#tables ?? tables, tables))
     this.#machines = machines
     this.#tables = tables
@@ -156,6 +173,14 @@ export class KernelOverlay implements OverlayDevice {
       if ((await readTextIfExists(`${directory}/${port}/hairpin_mode`))?.trim() === '0')
         await succeeds(run('bridge', `link set dev ${port} hairpin on`))
     }
+  }
+
+  resetConnections(destinations: readonly Destination[]): Promise<void> {
+    return resetConnections(destinations, this.#codeDirectory)
+  }
+
+  checkConnections(destinations: readonly Destination[]): Promise<void> {
+    return checkConnections(destinations, this.#codeDirectory)
   }
 
   otherRoutes(): Promise<readonly Subnet[]> {

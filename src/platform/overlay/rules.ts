@@ -274,17 +274,22 @@ export function staleConnectionDeletions(
         )
       }),
     )
-  // A UDP flow that began while its port had no backend would never be translated, so it is deleted too.
-  const udpPortsOf = ({ ports, own }: OverlayTables): ReadonlySet<string> =>
-    new Set(
-      ports
-        .filter(({ protocol }) => protocol === 'udp')
-        .map(({ port }) => `-D -p udp --reply-src ${own.address} --reply-port-src ${port}`),
-    )
-  return [
-    ...backendsOf(before).difference(backendsOf(after)),
-    ...udpPortsOf(after).difference(udpPortsOf(before)),
-  ]
+  return [...backendsOf(before).difference(backendsOf(after))]
+}
+
+/**
+ * The UDP ports that may answer on more addresses than before. A flow that began earlier would never be translated.
+ * `before` is undefined if the kernel's rules were unknown.
+ */
+export function openedUdpPorts(
+  before: OverlayTables | undefined,
+  after: OverlayTables,
+): readonly number[] {
+  const keyOf = (route: PortRoute): string => `${route.hostAddress} ${route.port} ${route.protocol}`
+  const open = new Set(before?.ports.map(keyOf))
+  return after.ports
+    .filter((route) => route.protocol === 'udp' && !open.has(keyOf(route)))
+    .map(({ port }) => port)
 }
 
 /** The arguments for `wg set`. `present` lists the public keys of the device's current peers. */

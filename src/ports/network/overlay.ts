@@ -1,6 +1,7 @@
 /** The parts of the kernel's network configuration that belong to the overlay, and the socket of its name server. */
 import type { Subnet } from '../../base/network/ipv4.ts'
 import type {
+  Destination,
   NameRecords,
   NetworkTables,
   OverlayTables,
@@ -34,6 +35,13 @@ export interface OverlayDevice {
   isIntact(): Promise<boolean>
   /** The ports on which this machine's programs listen, in the format of `portKey`. Rejects with JGD_COMMAND_FAILED. */
   listeningPorts(): Promise<ReadonlySet<string>>
+  /**
+   * Resets the open TCP connections that lead from or through this machine to these destinations, even if their clients
+   * send nothing. Later connections are not affected. Rejects if a program or the kernel fails.
+   */
+  resetConnections(destinations: readonly Destination[]): Promise<void>
+  /** Like `resetConnections`, but only makes the clients send a packet. The destination resets those that it does not know. */
+  checkConnections(destinations: readonly Destination[]): Promise<void>
   /** The networks to which the machine has routes, apart from the overlay and the default route. */
   otherRoutes(): Promise<readonly Subnet[]>
   /** The overlay addresses of the machines that the kernel is set up for, including this one. Never rejects. */

@@ -230,7 +230,7 @@ function start(): MachineOverlay {
     unreachableMachines: new Set<string>(),
     silentMachines: new Set<string>(),
   }
-  const shared = { ...options, overlay: counted(new KernelOverlay()), view: () => view }
+  const shared = { ...options, overlay: counted(new KernelOverlay('/tmp')), view: () => view }
   const serve: NameServer['serve'] = async (_subnet, resolve) => {
     lookUpName = () => (resolve('s0', addressIn(0, 10)) as Partial<NameRecords>).data
   }
@@ -262,6 +262,7 @@ function start(): MachineOverlay {
     lastAckedSentAtMs: () => undefined,
     usedMachines: () => new Set<string>(),
     avoid: ignore,
+    onPortsApplied: ignore,
   })
   machineOverlay.onBootRecorded()
   return machineOverlay

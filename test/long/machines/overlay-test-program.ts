@@ -19,7 +19,7 @@ export interface ProgramResult {
   readonly isIntact: boolean
 }
 
-const overlay = new KernelOverlay()
+const overlay = new KernelOverlay('/tmp')
 const setup = await overlay.setUpEncryption(new Set())
 if (existsSync('/run/records.json')) {
   const records = JSON.parse(readFileSync('/run/records.json', 'utf8')) as ProgramRecords

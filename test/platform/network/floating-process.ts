@@ -13,7 +13,7 @@ export type Call =
   [Exclude<keyof FloatingDevice, 'watchSubnets'>, string] | ['apply', OverlayTables]
 
 const device = kernelFloatingDevice(process.argv[2] ?? '')
-const overlay = new KernelOverlay()
+const overlay = new KernelOverlay(process.argv[2] ?? '')
 const run = async (call: Call): Promise<unknown> =>
   call[0] === 'apply' ? overlay.apply(call[1]) : device[call[0]](call[1])
 for await (const line of createInterface({ input: process.stdin })) {

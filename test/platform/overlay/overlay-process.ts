@@ -8,7 +8,7 @@ import type { NetworkTables, OverlayTables } from '../../../src/base/network/ove
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 
 const tables = JSON.parse(process.argv[2] ?? '') as OverlayTables & NetworkTables
-const overlay = new KernelOverlay()
+const overlay = new KernelOverlay('/tmp')
 await overlay.applyNetworks(tables)
 await overlay.apply(tables)
 process.stdout.write('applied\n')

@@ -3,7 +3,11 @@
  * `OverlayTables` that were applied last, and lets a test query the name server.
  */
 import type { Subnet } from '../../../src/base/network/ipv4.ts'
-import type { NetworkTables, OverlayTables } from '../../../src/base/network/overlay.ts'
+import type {
+  Destination,
+  NetworkTables,
+  OverlayTables,
+} from '../../../src/base/network/overlay.ts'
 import type {
   EncryptionSetup,
   NameServer,
@@ -16,6 +20,9 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   networks: NetworkTables | undefined
   /** Undefined while no process listens. */
   query: ResolveName | undefined
+  /** The arguments of all calls of `resetConnections`, and of `checkConnections`. */
+  readonly reset: Destination[] = []
+  readonly checked: Destination[] = []
   savedNames: string | undefined
   #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
   #isIntact = true
@@ -74,6 +81,14 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
 
   async listeningPorts(): Promise<ReadonlySet<string>> {
     return new Set()
+  }
+
+  async resetConnections(destinations: readonly Destination[]): Promise<void> {
+    this.reset.push(...destinations)
+  }
+
+  async checkConnections(destinations: readonly Destination[]): Promise<void> {
+    this.checked.push(...destinations)
   }
 
   async otherRoutes(): Promise<readonly Subnet[]> {

@@ -9,7 +9,7 @@ import type { AddressUse } from '../../../core/network/bridges.ts'
 import type { LocalView } from '../../../core/network/local-view.ts'
 import { Network } from '../../../core/network/network.ts'
 import { networkMembers } from '../../../core/records/keyspace.ts'
-import type { NetworkMember } from '../../../core/records/schemas/overlay.ts'
+import type { EndpointRecord, NetworkMember } from '../../../core/records/schemas/overlay.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { OverlayDevice } from '../../../ports/network/overlay.ts'
@@ -139,6 +139,13 @@ export class LocalNetworks {
   hasEndpointAt(address: string): boolean {
     const isThere = (each: NetworkMember): boolean => each.address === address
     return this.#followed.values().some(({ records }) => records.values.some(isThere))
+  }
+
+  /** The containers on the followed networks, as the leader wrote them. */
+  recordedEndpoints(): readonly EndpointRecord[] {
+    return [...this.#followed.values()].flatMap(({ records }) =>
+      records.values.filter((each) => each.kind === 'endpoint'),
+    )
   }
 
   /** The machines that have containers on the followed networks. */

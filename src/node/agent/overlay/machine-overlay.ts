@@ -12,7 +12,7 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { type ActiveCondition, findCondition } from '../../../core/conditions/active-condition.ts'
 import { overlapCondition } from '../../../core/conditions/overlay.ts'
 import { asSeenLocally } from '../../../core/network/local-view.ts'
-import { assignSubnets } from '../../../core/network/subnets.ts'
+import { assignSubnets, overlayAddressOf } from '../../../core/network/subnets.ts'
 import {
   findOverlaps,
   machinesToLeaveOut,
@@ -23,6 +23,7 @@ import { backends, clusterSettings, floatingAddresses } from '../../../core/reco
 import { subnetSummaries } from '../../../core/records/summaries.ts'
 import type { KnownMachines } from '../../cluster-state/known-machines.ts'
 import type {
+  BackendRecord,
   EncryptionRecord,
   OverlaySubnetRecord,
 } from '../../../core/records/schemas/overlay.ts'
@@ -68,6 +69,8 @@ export interface MachineOverlayOptions extends PeerProbesOptions {
   readonly names: NameService
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => void
+  /** Called when the kernel has the current machines and service ports. */
+  readonly onPortsApplied: () => void
   readonly onEncryptionChange: () => void
   readonly onEvent: (event: NewEvent) => void
 }
@@ -151,6 +154,15 @@ export class MachineOverlay {
   /** Whether the cluster's records have a backend with this address. */
   hasBackendAt(address: string): boolean {
     return this.#backends.values.some((each) => each.address === address)
+  }
+
+  get backends(): readonly BackendRecord[] {
+    return this.#backends.values
+  }
+
+  overlayAddressOf(machine: string): string | undefined {
+    const record = this.#subnets.get(machine)?.value
+    return record && overlayAddressOf(record.subnet)
   }
 
   onBootRecorded(): void {
@@ -258,6 +270,7 @@ export class MachineOverlay {
       await overlay.apply(
         floating.length === 0 ? tables : { ...tables, floatingAddresses: floating },
       )
+      this.#options.onPortsApplied()
       if (mesh.peers !== this.#probedPeers) this.#setPeersToProbe(mesh.peers)
       await this.#options.names.serve(tables.own.subnet)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }

@@ -33,6 +33,7 @@ import type { Networks } from '../../../ports/engine/networks.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { readNameServers } from '../name-servers.ts'
 import { type AddressFile, addressFile, addressFileContent } from './address-file.ts'
+import { ConnectionResets } from './connection-resets.ts'
 import { LocalNetworks } from './local-networks.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
@@ -51,7 +52,10 @@ const projectLabel = 'com.docker.compose.project'
 
 export interface UnitAddressesOptions
   extends
-    Omit<MachineOverlayOptions, 'view' | 'avoid' | 'usedMachines' | 'prepareBridges'>,
+    Omit<
+      MachineOverlayOptions,
+      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied'
+    >,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
@@ -97,11 +101,20 @@ export class UnitAddresses {
       silentMachines: options.names.savedSilentMachines,
     }
     const view = (): LocalView => this.#view
+    const resets = new ConnectionResets({
+      ...options,
+      view,
+      records: () => [...this.localNetworks.recordedEndpoints(), ...this.machineOverlay.backends],
+      overlayAddressOf: (machine) => this.machineOverlay.overlayAddressOf(machine),
+    })
     this.localNetworks = new LocalNetworks({
       ...options,
       view,
       onChange: () => this.#updateNames(),
-      onNetworksApplied: () => this.proxyRoutes.refresh(),
+      onNetworksApplied: () => {
+        this.proxyRoutes.refresh()
+        resets.refresh()
+      },
     })
     this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
     this.machineOverlay = new MachineOverlay({
@@ -112,6 +125,7 @@ export class UnitAddresses {
         this.#setView({ ...this.#view, [key]: machines })
         this.#updateNames()
       },
+      onPortsApplied: () => resets.refresh(),
       usedMachines: () => this.localNetworks.machines(),
       prepareBridges: () => this.#prepareTask.request(),
     })

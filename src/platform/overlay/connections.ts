@@ -1,0 +1,157 @@
+/**
+ * Acts on the connections that the kernel tracks.
+ *
+ * A client accepts a reset only with the exact sequence number, which conntrack does not reveal. And a client that is
+ * idle, waits for a response or has backed off sends no packet that a rule could reject. So this machine sends it a
+ * SYN-ACK in the container's name. The client answers at once with a "challenge ACK" (RFC 5961, section 4), and the
+ * rejection of that packet has the right number. A plain SYN would not do: conntrack would not translate it.
+ */
+import { closeSync } from 'node:fs'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import type { Destination } from '../../base/network/overlay.ts'
+import { runCommand } from '../commands.ts'
+import { LinkSocketError } from '../sockets/link-sockets.ts'
+import { encodeSocketAddress, linux, loadSocketCalls } from '../sockets/socket-calls.ts'
+
+/** The output has room for about 200,000 connections. */
+const limits = { timeoutMs: 30_000, stdoutCharactersMax: 32 * 1024 * 1024 }
+/** Packets get lost, and older kernels send at most 1,000 challenge ACKs a second. */
+const challengeRounds = 4
+/** Linux answers one challenge of a connection in 500 ms. */
+const challengeEveryMs = 600
+const connectionsPerSlice = 64
+const SOCK_RAW = 3
+const IPPROTO_RAW = 255
+
+/** Differs from each `markOf`, which is an address. */
+const goneMark = 7380
+const table = 'ip jangada-resets'
+const reject = `ct mark ${goneMark} ct direction original meta l4proto tcp reject with tcp reset`
+/**
+ * Each reset loads these rules anew. They run before the address translation, because br_netfilter sends a reset
+ * straight to the client, and would not translate it back.
+ */
+const resetRules = `table ${table}
+delete table ${table}
+table ${table} {
+  chain from-network { type filter hook prerouting priority mangle; ${reject}; }
+  chain from-machine { type filter hook output priority mangle; ${reject}; }
+}
+`
+
+/** Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So `cat` provides a pipe. */
+export async function changeConnections(lines: readonly string[]): Promise<void> {
+  if (lines.length === 0) return
+  const input = `${lines.join('\n')}\n`
+  await runCommand('sh', ['-c', 'cat | conntrack --load-file - >/dev/null'], { ...limits, input })
+}
+
+interface Reply {
+  readonly from: Required<Destination>
+  readonly to: Required<Destination>
+}
+
+/** The addresses of each connection's replies, before they are translated. Leaves out closed and unopened TCP. */
+async function* listReplies(filter: string): AsyncGenerator<Reply> {
+  const text = await runCommand('conntrack', `-L -f ipv4 ${filter}`.split(' '), limits)
+  let count = 0
+  for (const [line] of text.matchAll(/.+/g)) {
+    count += 1
+    if (count % connectionsPerSlice === 0) await setImmediate()
+    const found = /dport=.* src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)/.exec(line)
+    if (found === null || / (SYN_SENT|TIME_WAIT|CLOSE) /.test(line)) continue
+    const [, from = '', to = '', fromPort, toPort] = found
+    yield {
+      from: { address: from, port: Number(fromPort) },
+      to: { address: to, port: Number(toPort) },
+    }
+  }
+}
+
+const filterFor = ({ address, port }: Destination): string =>
+  `--reply-src ${address}${port === undefined ? '' : ` --reply-port-src ${port}`}`
+
+/** Deletes the UDP flows that end at these ports of this machine itself, on any of its addresses. */
+export async function deleteUntranslatedFlows(ports: ReadonlySet<number>): Promise<void> {
+  if (ports.size === 0) return
+  const routes = await runCommand('ip', '-4 route show table local'.split(' '), limits)
+  const own = new Set(routes.match(/(?<=^local )\S+/gm))
+  const lines = new Set<string>()
+  for await (const { from } of listReplies('-p udp')) {
+    if (ports.has(from.port) && own.has(from.address))
+      lines.add(`-D -p udp --orig-dst ${from.address} ${filterFor(from)}`)
+  }
+  await changeConnections([...lines])
+}
+
+/** See `OverlayDevice.resetConnections`. */
+export async function resetConnections(
+  destinations: readonly Destination[],
+  codeDirectory: string,
+): Promise<void> {
+  const marked = destinations.map((each) => `-p tcp ${filterFor(each)} --mark ${goneMark}`)
+  try {
+    await changeConnections(marked.map((each) => `-U ${each}`))
+    await runCommand('nft', ['-f', '-'], { ...limits, input: resetRules })
+    await challengeClients(destinations, `-p tcp --mark ${goneMark}`, codeDirectory)
+  } finally {
+    // If a client has not answered, its next packet goes to a live container, which resets it.
+    await changeConnections(marked.map((each) => `-D ${each}`))
+  }
+}
+
+/** See `OverlayDevice.checkConnections`. */
+export const checkConnections = (
+  destinations: readonly Destination[],
+  codeDirectory: string,
+): Promise<void> => challengeClients(destinations, '-p tcp', codeDirectory)
+
+async function challengeClients(
+  destinations: readonly Destination[],
+  filter: string,
+  codeDirectory: string,
+): Promise<void> {
+  const wanted = new Set(destinations.map(filterFor))
+  const isWanted = ({ from }: Reply): boolean =>
+    wanted.has(filterFor(from)) || wanted.has(filterFor({ address: from.address }))
+  const calls = loadSocketCalls(codeDirectory)
+  const type = SOCK_RAW | linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC
+  const socket = calls.socket(linux.AF_INET, type, IPPROTO_RAW)
+  if (socket < 0) throw new LinkSocketError('cannot open a raw socket', calls.errno())
+  try {
+    for (let round = 0; round < challengeRounds; round += 1) {
+      let hasSent = false
+      for await (const reply of listReplies(filter)) {
+        if (!isWanted(reply)) continue
+        const packet = synAck(reply)
+        const to = encodeSocketAddress(reply.to.address, 0)
+        // A failure is like a lost packet.
+        calls.sendto(socket, packet, packet.length, 0, to, to.length)
+        hasSent = true
+      }
+      if (!hasSent) return
+      await sleep(challengeEveryMs)
+    }
+  } finally {
+    closeSync(socket)
+  }
+}
+
+/** The kernel fills in the length and the checksum of the IP header. */
+function synAck({ from, to }: Reply): Buffer {
+  const tcpProtocol = 6
+  const tcpHeaderBytes = 20
+  const packet = Buffer.alloc(40)
+  packet.set([0x45, 0, 0, 0, 0, 0, 0, 0, 64, tcpProtocol])
+  packet.set(from.address.split('.').map(Number), 12)
+  packet.set(to.address.split('.').map(Number), 16)
+  packet.writeUInt16BE(from.port, 20)
+  packet.writeUInt16BE(to.port, 22)
+  // The length of the TCP header, and the flags SYN and ACK.
+  packet.writeUInt16BE(0x5012, 32)
+  let sum = tcpProtocol + tcpHeaderBytes
+  for (let at = 12; at < packet.length; at += 2) sum += packet.readUInt16BE(at)
+  while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16)
+  packet.writeUInt16BE(0xffff - sum, 36)
+  return packet
+}
