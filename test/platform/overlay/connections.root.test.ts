@@ -111,9 +111,9 @@ const ways = [
 ] as const
 
 async function connectAndCut(): Promise<void> {
-  for (const [way, client, ...to] of ways) {
+  for (const [way, client, to, port] of ways) {
     for (const kind of ['idle', 'waiting', 'retransmitting'])
-      await client.call('connect', `${kind}: ${way}`, ...to)
+      await client.call('connect', `${kind}: ${way}`, to, port)
     await client.call('write', `waiting: ${way}`, 'query')
   }
   const sockets = (client: typeof app) => client.shell('ss -ti state established')
@@ -153,8 +153,8 @@ for (const filter of [0, 1]) {
       ])
       t.same(await notReset(), [])
       heal()
-      for (const [way, client, ...to] of ways)
-        t.equal(await client.call('connect', 'new', ...to), 'pong', way)
+      for (const [way, client, to, port] of ways)
+        t.equal(await client.call('connect', 'new', to, port), 'pong', way)
     },
   )
 }
@@ -172,7 +172,7 @@ await t.test('after an unheard restart, only the old connections end', async (t)
   await db.stop()
   db = await far.startContainer()
   heal()
-  for (const [way, client, ...to] of ways) await client.call('connect', way, ...to)
+  for (const [way, client, to, port] of ways) await client.call('connect', way, to, port)
   await near.call('check', [{ address }])
   t.same(await notReset(), [])
   for (const [way, client] of ways) t.equal(await client.call('ping', way), 'pong', way)
