@@ -75,7 +75,7 @@ write_files:
       ProtectKernelTunables=yes
       # The node reserves the published ports of units, so that the kernel does not use them for other connections.
       ReadWritePaths=-/proc/sys/net/ipv4/ip_local_reserved_ports
-      # The node sets route_localnet and rp_filter on the devices of the overlay network.
+      # The node restores forwarding, and sets route_localnet and rp_filter on the devices of the overlay network.
       ReadWritePaths=-/proc/sys/net/ipv4/conf
       # "jangada cluster upgrade" replaces the binary.
       ReadWritePaths=-/usr/local/bin

@@ -2,10 +2,12 @@
  * Maintains the firewall rules that block this machine's containers from reaching Jangada's own ports on any machine of
  * the cluster. `platform/network/container-firewall.ts` writes the rules.
  */
+import { CoalescedTask } from '../base/concurrency/coalesced-task.ts'
 import { describeError } from '../base/errors.ts'
 import { parseIpv4 } from '../base/network/ipv4.ts'
 import { floatingAddresses, subnets } from '../core/records/keyspace.ts'
 import type { MachineSummary } from '../core/records/summaries.ts'
+import type { KernelChecks } from '../node/agent/kernel-checks.ts'
 import type { KnownMachines } from '../node/cluster-state/known-machines.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
@@ -17,6 +19,8 @@ import type { Log } from '../ports/log.ts'
 export interface ContainerFirewallOptions {
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
   readonly machines: KnownMachines
+  /** Each check adds rules for new networks and boot nodes, and restores those that another program has removed. */
+  readonly kernelChecks: Pick<KernelChecks, 'listeners'>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -28,50 +32,50 @@ export interface ContainerFirewallOptions {
   readonly servesBoot: boolean
 }
 
-/**
- * Time between two checks. A check adds rules for new networks of the engine and for new boot
- * nodes, and restores rules that another program has removed.
- */
-const checkEveryMs = 15_000
 /** Time between two attempts while the machines or the engine's networks are unknown. */
 const retryMs = 1000
 
 /**
- * Runs until `signal` aborts. Never rejects. The rules stay when the node stops, because the containers
+ * Works until `signal` aborts. The rules stay when the node stops, because the containers
  * continue to run.
  */
-export async function maintainContainerFirewall(options: ContainerFirewallOptions): Promise<void> {
+export function maintainContainerFirewall(options: ContainerFirewallOptions): void {
   const { machines, clock, log, signal, apply, bridges, peerPort, servesBoot } = options
   const subnetView = new RecordView(subnets, () => undefined)
   void follow({ ...options, range: subnets.range, copy: subnetView })
   const floatingView = new RecordView(floatingAddresses, () => undefined)
   void follow({ ...options, range: floatingAddresses.range, copy: floatingView })
   let loggedCause: string | undefined
-  while (!signal.aborted) {
+  const task: CoalescedTask = new CoalescedTask(async () => {
+    if (signal.aborted) return
     // The bridges are unknown while the engine does not answer.
     const areRecordsKnown = machines.revision !== undefined && subnetView.revision !== undefined
     const bridgeNames = !areRecordsKnown ? undefined : await bridges().catch(() => undefined)
-    if (bridgeNames !== undefined) {
-      try {
-        const hasRelays = subnetView.values.some(({ relays }) => relays !== undefined)
-        // A floating address may move to a boot node at any time.
-        const fixed = bootNodeAddresses(machines.values)
-        const floating = fixed.length === 0 ? [] : floatingView.values.map(({ address }) => address)
-        const bootNodes = [...fixed, ...floating]
-        const config = { bootNodes, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
-        if (await apply(config)) log.debug('wrote the firewall rules for containers')
-        loggedCause = undefined
-      } catch (error) {
-        const cause = describeError(error)
-        const next = 'install iptables, or see "Containers" in "jangada docs boot-process"'
-        if (cause !== loggedCause) {
-          log.warn('cannot keep containers away from the ports of the cluster', { cause, next })
-        }
-        loggedCause = cause
-      }
+    if (bridgeNames === undefined) {
+      await sleep(clock, retryMs, signal)
+      task.request()
+      return
     }
-    await sleep(clock, bridgeNames === undefined ? retryMs : checkEveryMs, signal)
-  }
+    try {
+      const hasRelays = subnetView.values.some(({ relays }) => relays !== undefined)
+      // A floating address may move to a boot node at any time.
+      const fixed = bootNodeAddresses(machines.values)
+      const floating = fixed.length === 0 ? [] : floatingView.values.map(({ address }) => address)
+      const bootNodes = [...fixed, ...floating]
+      const config = { bootNodes, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
+      if (await apply(config)) log.debug('wrote the firewall rules for containers')
+      loggedCause = undefined
+    } catch (error) {
+      const cause = describeError(error)
+      const next = 'install iptables, or see "Containers" in "jangada docs boot-process"'
+      if (cause !== loggedCause) {
+        log.warn('cannot keep containers away from the ports of the cluster', { cause, next })
+      }
+      loggedCause = cause
+    }
+  })
+  options.kernelChecks.listeners.add(() => task.request())
+  task.request()
 }
 
 function bootNodeAddresses(records: readonly MachineSummary[]): readonly string[] {

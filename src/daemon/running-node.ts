@@ -31,6 +31,7 @@ import { nodeCrypto } from '../platform/crypto/crypto.ts'
 import { newSha256 } from '../platform/crypto/digest.ts'
 import { applyContainerFirewall } from '../platform/network/container-firewall.ts'
 import { kernelFloatingDevice } from '../platform/network/floating-addresses.ts'
+import { systemKernelNetwork } from '../platform/network/kernel-network.ts'
 import { containerBridges } from '../platform/docker/bridges.ts'
 import { udpDatagrams } from '../platform/sockets/datagrams.ts'
 import { useFullSegments } from '../platform/sockets/segment-size.ts'
@@ -286,6 +287,7 @@ export class RunningNode {
       facts: this.#ownFacts(keyHash),
       fencer: new FencerClient(path.join(runtimeDirectory, 'fencer.sock'), this.#clock),
       floatingDevice: kernelFloatingDevice(stateDirectory),
+      kernelNetwork: systemKernelNetwork(stateDirectory),
       secretFiles: directorySecretFiles(path.join(runtimeDirectory, 'secrets')),
       proxyFiles: directorySecretFiles(path.join(runtimeDirectory, 'proxy-routes'), '/', 0o755),
       stateDiskSpace: () => readDiskSpace(stateDirectory),
@@ -549,7 +551,8 @@ export class RunningNode {
   #maintainContainerFirewall({ store, machines }: ClusterCore): void {
     const { signal } = this.#stopController
     const engine = new DockerConnection({ socketPath: this.#config.dockerSocket, signal })
-    void maintainContainerFirewall({
+    maintainContainerFirewall({
+      kernelChecks: assertPresent(this.#agent, 'the agent').kernelChecks,
       store,
       machines,
       clock: this.#clock,

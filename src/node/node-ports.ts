@@ -32,6 +32,7 @@ export type AgentPorts = Pick<
   | 'facts'
   | 'fencer'
   | 'floatingDevice'
+  | 'kernelNetwork'
   | 'secretFiles'
   | 'proxyFiles'
   | 'stateDiskSpace'

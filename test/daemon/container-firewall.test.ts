@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import t from 'tap'
 import { followMachines } from '../support/known-machines.ts'
 import {
@@ -49,18 +50,23 @@ t.test('the firewall protects all boot nodes, except those that left the cluster
   const stop = new AbortController()
   const applied: ContainerFirewallConfig[] = []
   const context = { store: access, clock: systemClock(), log: quietLog, signal: stop.signal }
-  await maintainContainerFirewall({
+  const listeners = new Set<() => void>()
+  maintainContainerFirewall({
     ...context,
+    kernelChecks: { listeners },
     machines: followMachines(context),
     apply: async (config) => {
       applied.push(config)
-      stop.abort()
+      if (applied.length === 1) for (const check of listeners) check()
+      else stop.abort()
       return true
     },
     bridges: async () => ['docker0'],
     peerPort: 7382,
     servesBoot: true,
   })
+  await once(stop.signal, 'abort')
+  t.same(applied.pop(), applied[0], 'a check of the kernel applies the rules again')
   t.same(applied, [
     {
       bridges: ['docker0'],

@@ -129,7 +129,7 @@ const missingDisk: Story = {
   cleanUp: 'jangada destroy database',
 }
 
-const hasDockerRules = "iptables -S | grep -e '-j DOCKER'"
+const hasDockerRules = "iptables -S | grep -e '-j DOCKER$'"
 const setLiveRestore = (value: boolean): string =>
   `sed -i -E 's/("live-restore":)\\w+/\\1${value}/' /etc/docker/daemon.json`
 const hasLiveRestore = (value: boolean): string =>

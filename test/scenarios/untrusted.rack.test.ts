@@ -151,11 +151,15 @@ await t.test(
       t.ok(await connects(machine, 7380), machine)
       t.notOk(await connects(machine, 7382), machine)
     }
-    // Without the firewall rule, the container can connect. Retry, because the node may restore the rule first.
+    // Without the firewall rule, the container can connect. The node may restore the rule before the probe has started.
     const what = 'the container connects without the rules'
-    await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
+    let probe: Promise<boolean> | undefined
+    await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 500 }, async () => {
       await rack.exec('n1', ['iptables', '-t', 'mangle', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
-      return (await connects('n1', 7382)) || undefined
+      probe ??= connects('n1', 7382)
+      const hasConnected = await Promise.race([probe, Promise.resolve(undefined)])
+      if (hasConnected === false) probe = undefined
+      return hasConnected || undefined
     })
   },
 )

@@ -459,6 +459,7 @@ export class SimulatedMachine {
   crash(): void {
     this.socketServer.close()
     this.overlay.query = undefined
+    this.overlay.announce = undefined
     const process = this.#process
     if (process === undefined) return
     this.resume()
@@ -485,6 +486,7 @@ export class SimulatedMachine {
     this.floating.addresses.clear()
     this.overlay.query = undefined
     this.overlay.savedNames = undefined
+    this.overlay.announce = undefined
     this.fencer.crash()
   }
 

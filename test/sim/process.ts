@@ -356,6 +356,7 @@ export class SimulatedProcess {
       },
       fencer,
       floatingDevice,
+      kernelNetwork: this.#options.overlay,
       secretFiles,
       proxyFiles,
       foreignDhcpServer,

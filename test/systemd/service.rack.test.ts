@@ -41,6 +41,7 @@ const operations = {
     'reading the mounts of process 1': 'cat /proc/1/mountinfo',
     'listing the devices of process 1': 'ls /proc/1/root/dev/',
     "writing to the engine's disk": 'touch /var/lib/docker/trial',
+    'switching forwarding on': 'echo 1 >/proc/sys/net/ipv4/conf/all/forwarding',
     'reserving a port': 'echo 45000 >/proc/sys/net/ipv4/ip_local_reserved_ports',
   },
   fails: {

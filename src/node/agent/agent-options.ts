@@ -15,6 +15,7 @@ import type { SocketServer } from '../../ports/engine/cluster-socket.ts'
 import type { Networks } from '../../ports/engine/networks.ts'
 import type { Volumes } from '../../ports/engine/volumes.ts'
 import type { FloatingDevice } from '../../ports/network/floating-addresses.ts'
+import type { KernelNetwork } from '../../ports/network/kernel-network.ts'
 import type { OverlayDevice } from '../../ports/network/overlay.ts'
 import type { ResultDirectories } from '../../ports/files/result-directories.ts'
 import type { SecretFiles } from '../../ports/files/secret-files.ts'
@@ -75,6 +76,7 @@ export interface AgentOptions
     'reinstall' | 'failoverVolumes' | 'sendLastRounds' | 'withdrawLastRounds'
   >
   readonly floatingDevice: FloatingDevice
+  readonly kernelNetwork: KernelNetwork
   readonly names: NameService
   readonly blobs: AgentBlobs
   readonly copyImage: CopyImage

@@ -43,6 +43,7 @@ import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './images/gc.ts'
 import { JobInstances } from './job-instances.ts'
+import { KernelChecks } from './kernel-checks.ts'
 import { UnlistedContainers } from './engine/unlisted-containers.ts'
 import { UnitRuns } from './logs/unit-runs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
@@ -101,6 +102,7 @@ export class Agent {
   readonly exec: ExecSessions
   readonly runs: UnitRuns
   readonly floatingAddresses: FloatingAddresses
+  readonly kernelChecks: KernelChecks
   readonly #previousRuns: PreviousRuns
   readonly #stop = new AbortController()
   readonly #reports = new Reports()
@@ -193,6 +195,7 @@ export class Agent {
     this.#fence = this.#createFence()
     this.#hostUnits = this.#createHostUnitRunner()
     this.floatingAddresses = this.#createFloatingAddresses()
+    this.kernelChecks = this.#createKernelChecks()
     this.#registration = this.#createRegistration()
     this.#heartbeatLoop = this.#createHeartbeatLoop()
     this.#reportLoop = this.#createReportLoop()
@@ -204,6 +207,7 @@ export class Agent {
     void this.#heartbeatLoop.run(signal)
     this.#registration.request()
     void this.#devices.run(signal)
+    this.kernelChecks.start()
     this.floatingAddresses.start()
     this.#hostUnits.start()
     void this.#placedUnits.run(signal)
@@ -454,6 +458,17 @@ export class Agent {
     })
   }
 
+  #createKernelChecks(): KernelChecks {
+    const checks = new KernelChecks({
+      ...this.#options,
+      addresses: () => [this.#options.address(), ...this.floatingAddresses.all],
+      onKernelChange: () => this.#machineConditions.onKernelChange(),
+    })
+    checks.listeners.add(() => this.#resources.addresses.machineOverlay.checkKernel())
+    checks.listeners.add(() => this.floatingAddresses.checkKernel())
+    return checks
+  }
+
   #createRegistration(): Registration {
     return new Registration({
       ...this.#options,
@@ -549,8 +564,10 @@ export class Agent {
       },
       unitLoads: () => this.usage.loads(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
-      overlayConditions: (previous) =>
-        this.#resources.addresses.machineOverlay.conditions(previous),
+      networkConditions: (previous) => [
+        this.kernelChecks.condition(previous),
+        ...this.#resources.addresses.machineOverlay.conditions(previous),
+      ],
       isListed: () => this.isEngineReachable,
       unlistedForMs: () => this.#engineWatch.unlistedForMs,
       onEvent: (event) => void this.#writeEvent(event),
@@ -868,6 +885,7 @@ export class Agent {
     log.info('connected to the container engine', { engine: info.name, version: info.version })
     if (previousInfo?.liveRestore !== info.liveRestore) this.#registration.request()
     this.#resources.addresses.onEngineConnected(info)
+    this.kernelChecks.onEngineConnected(info.unsupported !== 'Podman')
     if (info.liveRestore || info.unsupported === 'Podman' || this.#warnedOfLiveRestore) return
     this.#warnedOfLiveRestore = true
     const event = noLiveRestoreEvent(this.#options.machineId, this.#options.facts.name)

@@ -24,9 +24,7 @@ import type { RetryContext } from './retry.ts'
 const announceEveryMs = 1000
 /** Three probes decide between two holders within two seconds. */
 const probeEveryMs = 500
-/** How often a holder checks that no other program has removed its addresses. */
-const checkEveryMs = 5000
-/** After a failure to take an address, the machine is no candidate for this long. */
+/** After a failure to take or keep an address, the machine is no candidate for this long. */
 const failurePauseMs = 30_000
 /** A shutdown waits at most this long for the leader to move the addresses. */
 const handOverMsMax = 3000
@@ -63,9 +61,10 @@ export class FloatingAddresses {
   /** The addresses that are assigned to this machine. Until the records are read, those that the kernel has. */
   readonly #claims = new Map<string, Claim>()
   #reportedSubnets: readonly string[] = []
+  #hasReadKernel = false
+  #isKernelCheckDue = false
   /** These times are monotonic. */
   #changedMs = -Infinity
-  #checkedMs: number | undefined
   #failedMs = -Infinity
   #loggedCause: string | undefined
 
@@ -81,6 +80,16 @@ export class FloatingAddresses {
     void follow({ ...this.#options, range, copy: this.#records, consistency: 'linearizable' })
     this.#options.floatingDevice.watchSubnets(() => this.#nextRound.request())
     this.#task.request()
+  }
+
+  /** The next round restores what another program has removed. An extra round would change the pace of the probes. */
+  checkKernel(): void {
+    this.#isKernelCheckDue = this.#claims.size > 0
+  }
+
+  /** The cluster's floating addresses. */
+  get all(): readonly string[] {
+    return this.#records.values.map(({ address }) => address)
   }
 
   async #runNextRound(): Promise<void> {
@@ -154,7 +163,9 @@ export class FloatingAddresses {
     const { machineId, log, signal } = this.#options
     if (signal.aborted) return
     try {
-      await this.#readKernel()
+      const isKernelCheck = this.#isKernelCheckDue
+      this.#isKernelCheckDue = false
+      if (isKernelCheck || !this.#hasReadKernel) await this.#readKernel()
       const assigned =
         this.#records.revision === undefined
           ? [...this.#claims.keys()]
@@ -165,6 +176,7 @@ export class FloatingAddresses {
       }
       for (const result of await Promise.allSettled(assigned.map((each) => this.#keep(each))))
         if (result.status === 'rejected') throw result.reason
+      if (isKernelCheck) await this.#restoreRules()
       this.#loggedCause = undefined
     } catch (error) {
       const cause = describeError(error)
@@ -175,18 +187,22 @@ export class FloatingAddresses {
   }
 
   async #readKernel(): Promise<void> {
-    const { clock, floatingDevice } = this.#options
-    const nowMs = clock.monotonicMs()
-    const checkedMs = this.#checkedMs
-    if (checkedMs !== undefined && (this.#claims.size === 0 || nowMs < checkedMs + checkEveryMs))
-      return
-    const held = await floatingDevice.held()
-    this.#checkedMs = nowMs
+    const held = await this.#options.floatingDevice.held()
+    this.#hasReadKernel = true
     for (const address of [...held, ...this.#claims.keys()]) {
       const isHeld = held.includes(address)
       if (this.#claims.get(address)?.isHeld !== isHeld)
         this.#claims.set(address, { isHeld, doubts: 0 })
     }
+  }
+
+  async #restoreRules(): Promise<void> {
+    const held = [...this.#claims].flatMap(([address, { isHeld }]) => (isHeld ? address : []))
+    if (held.length === 0 || this.#hasFailed) return
+    await this.#giveUpOnFailure(
+      `keep ${held.join(', ')}`,
+      this.#options.floatingDevice.restore(held),
+    )
   }
 
   async #keep(address: string): Promise<void> {
@@ -205,7 +221,8 @@ export class FloatingAddresses {
     const { floatingDevice, log } = this.#options
     if (claim.isHeld !== (this.#claims.get(address)?.isHeld ?? false)) {
       if (claim.isHeld && this.#hasFailed) return
-      await (claim.isHeld ? this.#take(address) : floatingDevice.release(address))
+      if (claim.isHeld) await this.#giveUpOnFailure(`take ${address}`, floatingDevice.take(address))
+      else await floatingDevice.release(address)
       log.info(claim.isHeld ? 'took a floating address' : 'released a floating address', {
         address,
       })
@@ -213,14 +230,14 @@ export class FloatingAddresses {
     this.#claims.set(address, claim)
   }
 
-  async #take(address: string): Promise<void> {
-    const { floatingDevice, clock, facts, onEvent } = this.#options
+  async #giveUpOnFailure(action: string, attempt: Promise<void>): Promise<void> {
+    const { clock, facts, onEvent } = this.#options
     try {
-      await floatingDevice.take(address)
+      await attempt
     } catch (error) {
       this.#failedMs = clock.monotonicMs()
       this.#reportSubnets()
-      const message = `${facts.name} cannot take ${address}: ${describeError(error)}. Next: see "jangada docs addresses"`
+      const message = `${facts.name} cannot ${action}: ${describeError(error)}. Next: see "jangada docs addresses"`
       onEvent({ kind: 'address.failed', severity: 'alarm', message })
       throw error
     }

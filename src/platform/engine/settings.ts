@@ -34,3 +34,7 @@ export function configuredNameServers({
 export const enablesLiveRestore = ({ daemonArguments, daemonJson }: EngineSettings): boolean =>
   daemonArguments.some((word) => /^--live-restore(=true)?$/.test(word)) ||
   /"live-restore"\s*:\s*true/.test(daemonJson)
+
+/** False if the operator has reserved the sysctls for IP forwarding. */
+export const enablesForwarding = ({ daemonArguments, daemonJson }: EngineSettings): boolean =>
+  !daemonArguments.includes('--ip-forward=false') && !/"ip-forward"\s*:\s*false/.test(daemonJson)

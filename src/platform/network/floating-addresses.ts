@@ -16,7 +16,7 @@ import { readTextIfExists } from '../files/file-tree.ts'
 import { virtualLink } from '../host/kernel-usage.ts'
 import { loadSocketCalls } from '../sockets/socket-calls.ts'
 import * as arp from './arp.ts'
-import { movedConnectionRules, silenceRules } from './floating-rules.ts'
+import { arpTable, ipTable, movedConnectionRules, silenceRules } from './floating-rules.ts'
 import { networkInterfaces, watchNetworkInterfaces } from './interfaces.ts'
 
 /** The number of the routing protocol marks the routes as ours. `rt_protos` does not assign it. */
@@ -35,6 +35,8 @@ const ethernetLinks = () =>
     }),
   )
 
+const ownMacs = (): readonly string[] => ethernetLinks().map(({ mac }) => mac)
+
 const linkTo = (address: string) =>
   ethernetLinks().find(({ subnet }) => isHostIn(subnet, parseIpv4(address) ?? unspecified))
 
@@ -47,15 +49,26 @@ export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => (
   take: async (address) => {
     await requireArpReplies(address)
     await arp.requirePacketSockets(loadSocketCalls(codeDirectory))
-    const macs = ethernetLinks().map(({ mac }) => mac)
     // The address works without these. Entries from an earlier time as the holder would reject open connections,
     // because their sequence numbers have moved on.
     await Promise.allSettled([
       run('conntrack', `-D -d ${address}`),
       run('nft', '-f -', movedConnectionRules),
-      run('nft', '-f -', silenceRules(address, macs)),
+      run('nft', '-f -', silenceRules([address], ownMacs())),
     ])
     await run('ip', `route replace local ${address} ${ourRoutes}`)
+  },
+  restore: async (addresses) => {
+    for (const address of addresses) await requireArpReplies(address)
+    // As in `take`, the addresses work without these.
+    await Promise.allSettled([
+      loadUnlessListed(`chain ${ipTable} follow-client`, ['drop'], movedConnectionRules),
+      loadUnlessListed(
+        `table ${arpTable}`,
+        ['drop', ...addresses],
+        silenceRules(addresses, ownMacs()),
+      ),
+    ])
   },
   // The conntrack entries stay, because replies still pass through this machine until their client sends again.
   release: async (address) => void (await run('ip', `route flush ${address}/32 ${ourRoutes}`)),
@@ -71,6 +84,16 @@ export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => (
     return { ownMac: link.mac, otherMac: isOwn ? link.mac : await arp.probe(calls, link, address) }
   },
 })
+
+/** Runs the script, unless the listing of the nftables object has all of `words`. */
+async function loadUnlessListed(
+  object: string,
+  words: readonly string[],
+  script: string,
+): Promise<void> {
+  const listed = (await run('nft', `list ${object}`).catch(() => '')).split(/[\s,]+/)
+  if (!words.every((word) => listed.includes(word))) await run('nft', '-f -', script)
+}
 
 /** With `arp_ignore`, the kernel answers only for the addresses of interfaces. */
 async function requireArpReplies(address: string): Promise<void> {

@@ -4,16 +4,16 @@
  */
 import { overlayLinkPrefix, vxlanDevice } from '../../base/network/overlay.ts'
 
-const arpTable = 'arp jangada-floating'
+export const arpTable = 'arp jangada-floating'
 
 /**
  * A node that has stopped or hangs cannot release its address. So the kernel itself stops answering ARP while another
  * machine announces the address. A single announcement does not count: it may be the last one of the previous holder.
  * Probes are always answered, because two holders find each other with them.
  */
-export const silenceRules = (address: string, ownMacs: readonly string[]): string => `
+export const silenceRules = (addresses: readonly string[], ownMacs: readonly string[]): string => `
 table ${arpTable} {
-  set addresses { type ipv4_addr; elements = { ${address} }; }
+  set addresses { type ipv4_addr; elements = { ${addresses.join(', ')} }; }
   set own { type ether_addr; elements = { ${[...new Set(ownMacs)].join(', ')} }; }
   set announced { type ipv4_addr; flags dynamic, timeout; timeout 10s; }
   set silenced { type ipv4_addr; flags dynamic, timeout; timeout 3s; }
@@ -26,7 +26,7 @@ add rule ${arpTable} listen arp saddr ip @addresses arp saddr ether != @own upda
 add rule ${arpTable} silence arp saddr ip @silenced arp daddr ip != 0.0.0.0 drop
 `
 
-const ipTable = 'ip jangada-floating'
+export const ipTable = 'ip jangada-floating'
 /** The timeout is that of an established connection in conntrack. */
 const connectionSet = (name: string, type: string): string =>
   `set ${name} { type ${type}; flags dynamic, timeout; timeout 5d; size 131072; }`

@@ -4,17 +4,16 @@
  * milliseconds. So a node caches the list, and reads it again only after the kernel has announced a change
  * (rtnetlink(7)).
  */
-import { closeSync } from 'node:fs'
 import os from 'node:os'
 import type * as Koffi from 'koffi'
 import { loadKoffi } from '../koffi.ts'
-import { linux, loadSocketCalls, type SocketCalls } from '../sockets/socket-calls.ts'
+import { loadSocketCalls, type SocketCalls } from '../sockets/socket-calls.ts'
+import { openNetlink } from './netlink.ts'
 
 type Interfaces = ReturnType<typeof os.networkInterfaces>
 
 /** Linux's values, from `linux/netlink.h`, `linux/rtnetlink.h` and `linux/if.h`. */
 const netlink = {
-  AF_NETLINK: 16,
   NETLINK_ROUTE: 0,
   RTMGRP_LINK: 0x1,
   RTMGRP_IPV4_IFADDR: 0x10,
@@ -80,7 +79,8 @@ class InterfaceCache {
 
   constructor(codeDirectory: string) {
     this.#calls = loadSocketCalls(codeDirectory)
-    this.#socket = subscribe(this.#calls)
+    const groups = netlink.RTMGRP_LINK | netlink.RTMGRP_IPV4_IFADDR
+    this.#socket = openNetlink(this.#calls, netlink.NETLINK_ROUTE, groups)
     const onReadable = (): void => {
       this.#drain()
       // libuv stops watching a socket that reports an error, such as an overflow.
@@ -136,21 +136,6 @@ class InterfaceCache {
     this.#links.set(index, state)
     return state !== previous
   }
-}
-
-/** Opens a socket that receives one datagram for each change of a link or of an IPv4 address. */
-function subscribe(calls: SocketCalls): number {
-  const type = linux.SOCK_DGRAM | linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC
-  const socket = calls.socket(netlink.AF_NETLINK, type, netlink.NETLINK_ROUTE)
-  if (socket < 0) throw new Error(`cannot open a netlink socket: errno ${calls.errno()}`)
-  // This is a `struct sockaddr_nl`: the family, a port id of 0, and the groups.
-  const address = Buffer.alloc(12)
-  address.writeUInt16LE(netlink.AF_NETLINK, 0)
-  address.writeUInt32LE(netlink.RTMGRP_LINK | netlink.RTMGRP_IPV4_IFADDR, 8)
-  if (calls.bind(socket, address, address.length) === 0) return socket
-  const errno = calls.errno()
-  closeSync(socket)
-  throw new Error(`cannot subscribe to changes of the network: errno ${errno}`)
 }
 
 /** Each attribute has a length that includes its header, a type, and a value that is padded to four bytes. */

@@ -10,6 +10,8 @@ export interface FloatingDevice {
   held(): Promise<readonly string[]>
   /** Rejects if the machine cannot answer for the address. */
   take(address: string): Promise<void>
+  /** Restores the firewall rules of these held addresses, if another program has removed them. Rejects like `take`. */
+  restore(addresses: readonly string[]): Promise<void>
   /** Rejects with JGD_COMMAND_FAILED. */
   release(address: string): Promise<void>
   /** Tells the hosts of the subnet that the address is on this machine. Rejects if the machine cannot send ARP. */

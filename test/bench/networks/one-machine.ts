@@ -209,6 +209,7 @@ const options = {
   log,
   signal: new AbortController().signal,
   prepareBridges: ignore,
+  restoreExemptions: ignore,
   onEncryptionChange: ignore,
   onEvent: ignore,
 }

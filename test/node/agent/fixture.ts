@@ -127,6 +127,7 @@ export class AgentFixture {
       volumeStore: noVolumeStore(),
       hostUnits: new SimulatedSystemd(this.time).connect(),
       overlay: new SimulatedOverlay(),
+      kernelNetwork: new SimulatedOverlay(),
       floatingDevice: new SimulatedFloatingDevice().connect(clock),
       names: new NameService({
         server: new SimulatedOverlay(),

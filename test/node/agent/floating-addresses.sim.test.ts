@@ -120,6 +120,7 @@ await t.test(
     holder.start()
     t.ok(await staysOn(holder, 10_000))
     holder.floating.addresses.clear()
+    holder.overlay.announce?.('other')
     t.ok(
       await cluster.runUntil(isAgreed, 10_000),
       'and it is restored if another program removes it',
@@ -194,6 +195,27 @@ await t.test('an address skips a machine that has lost its link, or cannot take 
   holder.floating.setSubnets(undefined)
   holder.floating.takeError = undefined
   t.ok(await cluster.runUntil(() => isAgreed() && holders()[0] === holder, timeoutMs))
+})
+
+await t.test('the address does not stay on a machine that forwards nothing', async (t) => {
+  const holder = await settle()
+  for (const { floating } of cluster.machines) floating.takeError = undefined
+  holder.overlay.forwarding = 'off'
+  t.ok(await staysOn(holder, 35_000), 'a repair moves nothing')
+  t.equal(holder.overlay.forwarding, 'on')
+  holder.overlay.forwarding = 'locked'
+  holder.overlay.announce?.('loss')
+  t.ok(await movesFrom(holder, 30_000))
+  t.match(await eventMessages(), `IP forwarding is off on ${holder.name}`)
+  holder.overlay.forwarding = 'on'
+})
+
+await t.test('the address does not stay on a machine that has stopped answering ARP', async (t) => {
+  const holder = await settle()
+  holder.floating.takeError = new Error('arp_ignore is not 0')
+  t.ok(await movesFrom(holder, 30_000))
+  t.match(await eventMessages(), `${holder.name} cannot keep ${address}: arp_ignore`)
+  holder.floating.takeError = undefined
 })
 
 await t.test('a node releases an address that was removed while it was down', async (t) => {

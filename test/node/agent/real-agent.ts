@@ -25,6 +25,16 @@ import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
 import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 
+const facts: AgentOptions['facts'] = {
+  name: 'n1',
+  keyHash: 'a'.repeat(64),
+  metadata: {},
+  durable: true,
+  version: '0.1.0',
+  architecture: 'amd64',
+  featureLevel: 1,
+}
+
 /** `initPid` is the first process of the host. */
 export const realAgent = (
   deps: ReturnType<typeof rackDependencies>,
@@ -37,6 +47,7 @@ export const realAgent = (
     volumeStore: noVolumeStore(),
     hostUnits: new SimulatedSystemd(deps.clock).connect(),
     overlay: new SimulatedOverlay(),
+    kernelNetwork: new SimulatedOverlay(),
     floatingDevice: new SimulatedFloatingDevice().connect(deps.clock),
     names: new NameService({
       server: new SimulatedOverlay(),
@@ -58,15 +69,7 @@ export const realAgent = (
     host: systemHost(),
     log: deps.log,
     metrics: noMetrics,
-    facts: {
-      name: 'n1',
-      keyHash: 'a'.repeat(64),
-      metadata: {},
-      durable: true,
-      version: '0.1.0',
-      architecture: 'amd64',
-      featureLevel: 1,
-    },
+    facts,
     address: () => '10.0.0.1',
     onDuplicateIdentity: () => undefined,
     fetchSecret: ({ name }) => Promise.reject(unknownSecretError(name)),

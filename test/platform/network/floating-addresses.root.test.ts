@@ -46,7 +46,8 @@ async function startMachine(number: number) {
     program,
     directory,
   )
-  const ask = (method: Exclude<Call[0], 'apply'>, about = address) => call(method, about)
+  const ask = (method: Exclude<Call[0], 'apply' | 'restore'>, about = address) =>
+    call(method, about)
   return { number, namespace, call, ask, mac: macOf(number) }
 }
 
@@ -91,6 +92,7 @@ await t.test('a machine that would not answer ARP refuses the address', async (t
   const setting = '/proc/sys/net/ipv4/conf/eth0/arp_ignore'
   shell(third.namespace, `echo 1 >${setting}`)
   t.match(await third.ask('take'), 'net.ipv4.conf.eth0.arp_ignore is not 0')
+  t.match(await third.call('restore', [address]), 'arp_ignore is not 0')
   shell(third.namespace, `echo 0 >${setting}`)
 })
 
@@ -106,6 +108,30 @@ await t.test('an old holder without a node falls silent while the new one announ
   for (let count = 0; count < 4; count += 1) await second.ask('announce')
   t.same(responders(), [second.mac])
   await Promise.all([first.ask('release'), second.ask('release')])
+})
+
+await t.test('the rules of an address do not stay lost after a flush', async (t) => {
+  const held = ['10.77.0.60', '10.77.0.61']
+  const rules = (flags = ''): readonly string[] =>
+    ['ip', 'arp'].map((family) =>
+      shell(third.namespace, `nft ${flags} list table ${family} jangada-floating`),
+    )
+  for (const each of held) await third.ask('take', each)
+  const before = rules()
+  for (const change of [
+    'flush ruleset',
+    'flush table ip jangada-floating',
+    'flush table arp jangada-floating',
+    'delete element arp jangada-floating addresses { 10.77.0.61 }',
+  ]) {
+    shell(third.namespace, `nft '${change}'`)
+    await third.call('restore', held)
+    t.same(rules(), before, change)
+  }
+  const handles = rules('--handle')
+  await third.call('restore', held)
+  t.same(rules('--handle'), handles, 'intact rules are not written again')
+  for (const each of held) await third.ask('release', each)
 })
 
 const machines = [first, second, third]

@@ -10,12 +10,16 @@ import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 import type { FloatingDevice } from '../../../src/ports/network/floating-addresses.ts'
 
 export type Call =
-  [Exclude<keyof FloatingDevice, 'watchSubnets'>, string] | ['apply', OverlayTables]
+  | [Exclude<keyof FloatingDevice, 'watchSubnets' | 'restore'>, string]
+  | ['restore', string[]]
+  | ['apply', OverlayTables]
 
 const device = kernelFloatingDevice(process.argv[2] ?? '')
 const overlay = new KernelOverlay()
-const run = async (call: Call): Promise<unknown> =>
-  call[0] === 'apply' ? overlay.apply(call[1]) : device[call[0]](call[1])
+async function run(call: Call): Promise<unknown> {
+  if (call[0] === 'apply') return overlay.apply(call[1])
+  return call[0] === 'restore' ? device.restore(call[1]) : device[call[0]](call[1])
+}
 for await (const line of createInterface({ input: process.stdin })) {
   const result = await run(JSON.parse(line) as Call).catch(describeError)
   process.stdout.write(`${JSON.stringify(result ?? null)}\n`)

@@ -62,6 +62,9 @@ export class SimulatedFloatingDevice {
         if (this.takeError !== undefined) throw this.takeError
         this.addresses.add(address)
       },
+      restore: async () => {
+        if (this.takeError !== undefined) throw this.takeError
+      },
       release: async (address) => void this.addresses.delete(address),
       announce: async (address) => {
         if (hasLink(address))

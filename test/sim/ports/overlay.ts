@@ -4,6 +4,7 @@
  */
 import type { Subnet } from '../../../src/base/network/ipv4.ts'
 import type { NetworkTables, OverlayTables } from '../../../src/base/network/overlay.ts'
+import type { KernelChange, KernelNetwork } from '../../../src/ports/network/kernel-network.ts'
 import type {
   EncryptionSetup,
   NameServer,
@@ -11,7 +12,7 @@ import type {
   ResolveName,
 } from '../../../src/ports/network/overlay.ts'
 
-export class SimulatedOverlay implements OverlayDevice, NameServer {
+export class SimulatedOverlay implements OverlayDevice, NameServer, KernelNetwork {
   tables: OverlayTables | undefined
   networks: NetworkTables | undefined
   /** Undefined while no process listens. */
@@ -19,6 +20,12 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   savedNames: string | undefined
   #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
   #isIntact = true
+  /** Tells the process of a change in the kernel. */
+  announce: ((change: KernelChange) => void) | undefined
+  /** `locked`: off, and the node cannot change that. */
+  forwarding: 'on' | 'off' | 'locked' = 'on'
+  /** If set, `apply` fails with this error. */
+  applyError: Error | undefined
   /** If set, the setup of the WireGuard device fails with this error. */
   setupError: Error | undefined
   /**
@@ -41,12 +48,25 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   replaceDevice(encryption: EncryptionSetup): void {
     this.#encryption = encryption
     this.#isIntact = false
+    this.announce?.('other')
   }
 
   /** Acts as if another program had removed the firewall rules. */
   flush(): void {
     this.tables = undefined
     this.#isIntact = false
+    this.announce?.('loss')
+  }
+
+  watch(listener: (change: KernelChange) => void): void {
+    this.announce = listener
+  }
+
+  async restoreForwarding(): Promise<boolean> {
+    if (this.forwarding === 'locked') throw new Error('EROFS')
+    const wasOff = this.forwarding === 'off'
+    this.forwarding = 'on'
+    return wasOff
   }
 
   async setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup> {
@@ -57,6 +77,7 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   }
 
   async apply(tables: OverlayTables): Promise<void> {
+    if (this.applyError !== undefined) throw this.applyError
     // Like the real device, this one restores removed rules only after an `isIntact` call has detected the loss.
     if (this.#isIntact) this.tables = tables
   }

@@ -7,9 +7,14 @@ import { memoize } from '../../../base/collections/memoize.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import { type OverlayPeer, portKey } from '../../../base/network/overlay.ts'
+import { type OverlayPeer, type OverlayTables, portKey } from '../../../base/network/overlay.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { type ActiveCondition, findCondition } from '../../../core/conditions/active-condition.ts'
+import {
+  afterFailure,
+  type SetupState,
+  setupCondition,
+} from '../../../core/conditions/network-unavailable.ts'
 import { overlapCondition } from '../../../core/conditions/overlay.ts'
 import { asSeenLocally } from '../../../core/network/local-view.ts'
 import { assignSubnets } from '../../../core/network/subnets.ts'
@@ -46,7 +51,7 @@ import {
   type Subnet,
 } from '../../../base/network/ipv4.ts'
 
-/** How often to check the kernel's tables and the ports that local programs listen on. */
+/** How often to check the ports that local programs listen on and the engine's bridges, and to retry after a failure. */
 const checkEveryMs = 5000
 /**
  * A machine without WireGuard tries again after this time, because an operator may have installed WireGuard meanwhile.
@@ -68,6 +73,8 @@ export interface MachineOverlayOptions extends PeerProbesOptions {
   readonly names: NameService
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => void
+  /** See `OverlayDevice.restoreExemptions`. */
+  readonly restoreExemptions: () => void
   readonly onEncryptionChange: () => void
   readonly onEvent: (event: NewEvent) => void
 }
@@ -103,6 +110,8 @@ export class MachineOverlay {
   /** The last check for local listeners: the service ports that it checked, and those that were in use. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
   #isCheckDue = false
+  #isKernelCheckDue = true
+  #setup: SetupState = { kind: 'unknown' }
   /**
    * Until the machine has registered after a boot, the cluster's records have its earlier containers. The other machines
    * skip those only while this one answers no probes, and so it stays out of the overlay.
@@ -138,14 +147,18 @@ export class MachineOverlay {
 
   /** Keeps each of the overlay's conditions in `previous` until this process has measured it. */
   conditions(previous: readonly ActiveCondition[]): readonly (ActiveCondition | undefined)[] {
-    const { machineId } = this.#options
+    const { machineId, facts } = this.#options
     const lacksSubnet = this.#subnets.revision !== undefined && !this.#subnets.get(machineId)
-    const kept = lacksSubnet || this.#overlapping.has(machineId) ? [] : previous
+    const isOutside = lacksSubnet || this.#overlapping.has(machineId)
+    const kept = isOutside ? [] : previous
+    const failed = isOutside
+      ? undefined
+      : setupCondition('OverlaySetupFailed', this.#setup, previous, facts.name)
     const unreachable = this.#probes.hasJudgedAll
       ? undefined
       : findCondition(kept, 'OverlayUnreachable')
     const overlap = this.#computed ? undefined : findCondition(kept, 'OverlayOverlap')
-    return [this.#probes.condition ?? unreachable, this.#overlapCondition ?? overlap]
+    return [failed, this.#probes.condition ?? unreachable, this.#overlapCondition ?? overlap]
   }
 
   /** Whether the cluster's records have a backend with this address. */
@@ -156,6 +169,12 @@ export class MachineOverlay {
   onBootRecorded(): void {
     if (this.#isBootRecorded) return
     this.#isBootRecorded = true
+    this.#task.request()
+  }
+
+  /** Restores the devices, routes and rules that another program has changed. */
+  checkKernel(): void {
+    this.#isKernelCheckDue = true
     this.#task.request()
   }
 
@@ -230,13 +249,15 @@ export class MachineOverlay {
   }
 
   async #apply(): Promise<void> {
-    const { machineId, overlay, log, prepareBridges, view } = this.#options
+    const { machineId, overlay, log, prepareBridges, restoreExemptions, view } = this.#options
     // Routes show that an earlier process has registered this boot.
     if (!this.#isBootRecorded && (await overlay.routedAddresses()).size === 0) return
     this.#isBootRecorded = true
     const isPeriodicCheck = this.#isCheckDue
     this.#isCheckDue = false
-    if (isPeriodicCheck && !(await overlay.isIntact())) {
+    const isKernelCheck = this.#isKernelCheckDue
+    this.#isKernelCheckDue = false
+    if (isKernelCheck && !(await overlay.isIntact())) {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
@@ -255,9 +276,10 @@ export class MachineOverlay {
     if (mesh !== undefined) {
       const tables = { ...mesh, ports: portRoutes({ machineId, backends: all, listeningPorts }) }
       const floating = this.#floating.values.map((each) => each.address).toSorted()
-      await overlay.apply(
+      await this.#applyTables(
         floating.length === 0 ? tables : { ...tables, floatingAddresses: floating },
       )
+      if (isKernelCheck) restoreExemptions()
       if (mesh.peers !== this.#probedPeers) this.#setPeersToProbe(mesh.peers)
       await this.#options.names.serve(tables.own.subnet)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
@@ -267,6 +289,17 @@ export class MachineOverlay {
     if (!this.#overlapping.has(machineId)) return
     const message = `its subnet overlaps another network; choose other addresses with "jangada cluster set overlay-range=…"`
     throw new JangadaError('JGD_CONFLICT', message)
+  }
+
+  async #applyTables(tables: OverlayTables): Promise<void> {
+    const { overlay, clock } = this.#options
+    try {
+      await overlay.apply(tables)
+      this.#setup = { kind: 'done' }
+    } catch (error) {
+      this.#setup = afterFailure(this.#setup, clock.monotonicMs())
+      throw error
+    }
   }
 
   async #currentMesh(): Promise<ReturnType<typeof meshFor>> {

@@ -51,7 +51,10 @@ const projectLabel = 'com.docker.compose.project'
 
 export interface UnitAddressesOptions
   extends
-    Omit<MachineOverlayOptions, 'view' | 'avoid' | 'usedMachines' | 'prepareBridges'>,
+    Omit<
+      MachineOverlayOptions,
+      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'restoreExemptions'
+    >,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
@@ -82,6 +85,7 @@ export class UnitAddresses {
   #startedMs: number | undefined
   readonly #networkChanges = new ConcurrencyLimit(1)
   readonly #prepareTask = new CoalescedTask(() => this.#prepareBridges())
+  readonly #exemptionsTask = new CoalescedTask(() => this.#restoreExemptions())
   /**
    * The ids of the running containers at the last `update`. A new container adds a bridge port, which must be
    * configured.
@@ -114,13 +118,14 @@ export class UnitAddresses {
       },
       usedMachines: () => this.localNetworks.machines(),
       prepareBridges: () => this.#prepareTask.request(),
+      restoreExemptions: () => this.#exemptionsTask.request(),
     })
   }
 
   /** Call this when the agent has connected to the engine, which may have restarted. */
   onEngineConnected({ nameServers }: EngineInfo): void {
     this.#engineNameServers = nameServers
-    if (this.machineOverlay.status.kind === 'ready') this.#prepareTask.request()
+    if (this.machineOverlay.status.kind === 'ready') this.#onEngineChange()
   }
 
   /**
@@ -133,7 +138,7 @@ export class UnitAddresses {
       (each) => each.state === 'running' && !this.#prepared.has(each.id) && ownerOf(each)?.overlay,
     )
     this.#prepared = new Set(running.flatMap(({ id, state }) => (state === 'running' ? id : [])))
-    if (hasNew) this.#prepareTask.request()
+    if (hasNew) this.#onEngineChange()
     const listed = running.flatMap(addressUseOf)
     const isFirst = this.#listed === undefined
     this.#listed = new Set(listed.map(({ address }) => address))
@@ -338,11 +343,22 @@ export class UnitAddresses {
     return new Set(this.#heldUses().map(({ address }) => bridgeAddressOf(address)))
   }
 
+  #onEngineChange(): void {
+    this.#exemptionsTask.request()
+    this.#prepareTask.request()
+  }
+
+  async #restoreExemptions(): Promise<void> {
+    const { overlay, log } = this.#options
+    await overlay.restoreExemptions().catch((error: unknown) => {
+      log.debug('cannot restore the exemptions of the overlay', { cause: describeError(error) })
+    })
+  }
+
   /** Configures the overlay's bridges, which the engine recreates at a restart. Removes unused ones. Never rejects. */
   async #prepareBridges(): Promise<void> {
     const { networks, overlay, log } = this.#options
     try {
-      await overlay.restoreExemptions()
       if (this.#startedMs !== undefined) await this.#quarantineEarlierAddresses(this.#startedMs)
       const needed = this.#neededBridges()
       for (const { id, name } of await networks.list()) {

@@ -94,8 +94,8 @@ export interface MachineConditionsOptions {
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   /** `unknown` while network boot starts. */
   readonly foreignDhcpServer?: () => ForeignServer | 'unknown' | undefined
-  /** See `MachineOverlay.conditions`. */
-  readonly overlayConditions?: (
+  /** See `MachineOverlay.conditions` and `KernelChecks.condition`. */
+  readonly networkConditions?: (
     previous: readonly ActiveCondition[],
   ) => readonly (ActiveCondition | undefined)[]
   /** Whether the latest listing of the containers has succeeded. */
@@ -226,6 +226,11 @@ export class MachineConditions {
    */
   onContainerStartFailed(): void {
     this.#nextTestWriteMs = -Infinity
+    this.#nextFirewallCheckMs = -Infinity
+  }
+
+  /** The next check then also looks for the engine's firewall rules. */
+  onKernelChange(): void {
     this.#nextFirewallCheckMs = -Infinity
   }
 
@@ -371,9 +376,10 @@ export class MachineConditions {
 
   async #checkFirewallRules(nowMs: number): Promise<void> {
     if (nowMs < this.#nextFirewallCheckMs) return
+    this.#nextFirewallCheckMs = nowMs + firewallCheckEveryMs
     const arePresent = await this.#options.host.hasEngineFirewallRules()
     // If the rules are missing, check again soon to confirm it.
-    if (arePresent !== false) this.#nextFirewallCheckMs = nowMs + firewallCheckEveryMs
+    if (arePresent === false) this.#nextFirewallCheckMs = -Infinity
     this.#firewallRules = updateFirewallRules(
       this.#firewallRules,
       arePresent,
@@ -425,15 +431,16 @@ export class MachineConditions {
       ...this.#kernelResources.conditions,
       // An unsupported engine has other rules than those that the check looks for.
       unsupported === undefined ? this.#firewallRules.condition : undefined,
-      ...(this.#options.overlayConditions?.(this.#active) ?? []),
+      ...(this.#options.networkConditions?.(this.#active) ?? []),
       this.#nameServersCondition,
       this.#overload.condition,
       this.#electionsCondition(),
       foreignServer === 'unknown'
         ? findCondition(this.#active, 'ForeignDhcpServer')
         : foreignServer && foreignServerCondition(foreignServer, name),
-    ]
-    this.#active = conditions.filter((condition) => condition !== undefined)
+    ].filter((condition) => condition !== undefined)
+    // A type with several causes is reported with the first.
+    this.#active = conditions.filter((each) => findCondition(conditions, each.type) === each)
     const reported = this.#active.map(toReported)
     const previouslyReported = this.#reported ?? []
     this.#reported = reported
