@@ -206,6 +206,7 @@ function readSpec(
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...policy,
+    ...(run.onlyReadsVolumes && { onlyReadsVolumes: true }),
     ...readOtherData({ ...run, perMachineVolumes: check.perMachineVolumes }, untied),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],

@@ -230,8 +230,8 @@ function chooseTarget(
   return best.machine
 }
 
-export const isUnfenced = ({ volumes, rules }: VolumeUser): boolean =>
-  volumes.length > 0 && rules.fencing !== 'stop'
+export const isUnfenced = ({ volumes, rules, onlyReadsVolumes }: VolumeUser): boolean =>
+  volumes.length > 0 && !onlyReadsVolumes && rules.fencing !== 'stop'
 
 const unfencedOf = ({ bundle, sets }: Situation): string | undefined =>
   bundle.users.find(isUnfenced)?.name ?? sets.find(({ unfenced }) => unfenced)?.unfenced
@@ -262,7 +262,7 @@ function requireOneWriter(
 
 /** The longest time for which a fenced unit of the bundle writes after its last heartbeat; 0 without one. */
 export function fencedAfterMsOf({ users }: Situation['bundle']): number {
-  const writers = users.filter((user) => user.volumes.length > 0 && !isUnfenced(user))
+  const writers = users.filter((user) => user.volumes.length > 0 && user.rules.fencing === 'stop')
   return Math.max(
     0,
     ...new Set(writers.map(({ rules }) => rules.fencingTimeoutMs + rules.fencingGraceMs)),

@@ -24,6 +24,8 @@ export interface VolumeUser {
   >
   readonly policy: VolumePolicy | undefined
   readonly image: string
+  /** It cannot write, so a failover does not need it to be fenced. */
+  readonly onlyReadsVolumes?: true | undefined
   /** A row of a job, or the container of `compose run`. It binds no volumes together, because it ends soon. */
   readonly isTransient: boolean
   /** No unit, but a scheduled service of a project. Its volumes must follow its group between two runs too. */

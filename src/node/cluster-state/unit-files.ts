@@ -47,6 +47,7 @@ export interface UnitFile {
   readonly project?: string
   readonly otherData?: ContainerUnitSpec['otherData']
   readonly volumePolicy?: ContainerUnitSpec['volumePolicy']
+  readonly onlyReadsVolumes?: true
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
@@ -191,6 +192,7 @@ export function toUnitFile(parsed: ParseResult): UnitFile {
     ...(imagesToCheck.length > 0 && { imagesToCheck }),
     ...(otherData && { otherData }),
     ...(volumePolicy && { volumePolicy }),
+    ...(parsed.spec.onlyReadsVolumes && { onlyReadsVolumes: true }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
     ...(parsed.spec.autoRemoves && { autoRemoves: true }),

@@ -77,21 +77,22 @@ export function* bundlesOf(
 ): Generator<undefined, ReadonlyMap<string, Bundle>> {
   const users: VolumeUser[] = []
   yield* forEachYielding(units, (unit) => {
-    const { needs, rules, volumePolicy: policy, image, job, isOneOff } = unitFileOf(unit)
+    const { needs, rules, volumePolicy: policy, image, job, isOneOff, onlyReadsVolumes } = unitFileOf(unit)
     const { volumes = [] } = needs
     if (rules === undefined || rules.global || (volumes.length === 0 && rules.group === undefined))
       return
     const isTransient = job !== undefined || isOneOff === true
     if (schedulerUnitOf(unit) !== undefined)
-      users.push({ name: unit.name, volumes, rules, policy, image, isTransient })
+      users.push({ name: unit.name, volumes, rules, policy, image, isTransient, onlyReadsVolumes })
   })
   yield* forEachYielding(schedules, ({ value: { name: schedule, project, spec } }) => {
     if (project === undefined) return
     const name = `${schedule}@1.service`
     const { file } = spec
-    const { needs, rules, volumePolicy: policy, image } = unitFileOf({ name, file, hash: file })
+    const parsed = unitFileOf({ name, file, hash: file })
+    const { needs, rules, volumePolicy: policy, image, onlyReadsVolumes } = parsed
     const user = { name, volumes: needs.volumes ?? [], policy, image, isTransient: false }
-    if (rules !== undefined) users.push({ ...user, rules, isScheduled: true })
+    if (rules !== undefined) users.push({ ...user, rules, onlyReadsVolumes, isScheduled: true })
   })
   return yield* bundlesYielding(
     users,

@@ -23,7 +23,7 @@ t.test('a refused failover, its loss and the missing copy are each reported', as
     })
   const owner = await startWriter(cluster, 'VolumeFailoverAfter=2s')
   const [standby] = await untilCopied(cluster)
-  await startUnit(cluster, 'reader.service', unitFile('', { flags: '-v data:/data:ro' }))
+  await startUnit(cluster, 'helper.service', unitFile('', { flags: '-v data:/data' }))
   await cluster.runFor(2000)
   const { machine: leader } = cluster.leader!
   const path = `/v1/machines/${leader.id}/metrics`
@@ -41,7 +41,7 @@ t.test('a refused failover, its loss and the missing copy are each reported', as
   t.match(firingFirst, [
     {
       summary: `a volume on ${owner.name} cannot fail over`,
-      description: /volume data .* reader.service has no fencing.* Next: .* --owner-is-off/,
+      description: /volume data .* helper.service has no fencing.* Next: .* --owner-is-off/,
     },
     {
       summary: new RegExp(`failed over to ${standby?.name}, and has lost at most \\d+ s`),

@@ -26,6 +26,7 @@ import {
   isVolumeName,
   localVolumesOf,
   normalizeTarget,
+  onlyReadsVolumes,
   volumesMax,
 } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
@@ -51,6 +52,8 @@ export interface RunLine {
   /** See `writableDataPathsOf`. A part of a path that depends on the machine is `…`. */
   readonly dataPaths: readonly string[]
   readonly driverVolumes: readonly string[]
+  /** False if the machine may add mounts that are not known yet. */
+  readonly onlyReadsVolumes: boolean
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
    * submitted unit.
@@ -110,6 +113,8 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     needs: needsOf(draft),
     dataPaths: writableDataPathsOf(draft.hostConfig),
     driverVolumes: driverVolumesOf(draft.hostConfig),
+    onlyReadsVolumes:
+      rest !== undefined && !reader.isIncomplete && onlyReadsVolumes(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,
     shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,

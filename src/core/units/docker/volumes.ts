@@ -36,6 +36,18 @@ export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostCo
   return [...new Set([...fromBinds, ...fromMounts])].toSorted()
 }
 
+/** Whether the container has volumes of `localVolumesOf`, and can write to none of them. */
+export function onlyReadsVolumes(config: HostConfig): boolean {
+  const { Binds = [], Mounts = [], VolumesFrom = [], Privileged } = config
+  if (Privileged === true || VolumesFrom.length > 0) return false
+  const writable = localVolumesOf({
+    ...config,
+    Binds: Binds.filter((bind) => bind.split(':')[2]?.split(',').includes('ro') !== true),
+    Mounts: Mounts.filter(({ ReadOnly }) => ReadOnly !== true),
+  })
+  return writable.length === 0 && localVolumesOf(config).length > 0
+}
+
 const isLocal = (driver: string): boolean => driver === '' || driver === 'local'
 
 /** The engine treats `data`, `/data` and `/data/` as one path in a container. */

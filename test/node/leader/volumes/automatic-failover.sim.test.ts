@@ -1,7 +1,7 @@
 /** A volume fails over by its policy. `test/sim/invariants/volume-data.ts` checks the data at every start. */
 import t from 'tap'
 import { eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
-import { machinesRunning, startUnit } from '../../../sim/helpers/unit-helpers.ts'
+import { machinesRunning, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
   isolate,
@@ -57,6 +57,19 @@ t.test('the policy does not fail over while a unit without fencing may write', a
   isolate(cluster, owner)
   await t.resolves(cluster.runFor(20_000))
   t.equal(ownerOf(cluster), owner)
+})
+
+t.test('a reader without fencing does not switch the failover off', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, byPolicy)
+  await startUnit(cluster, 'reader.service', unitFile('', { flags: '-v data:/data:ro' }))
+  await until(cluster, 'both run', () => owner.engine.running.length === 2)
+  const [standby] = await untilCopied(cluster)
+  isolate(cluster, owner)
+  await until(cluster, 'both have moved', () => standby?.engine.running.length === 2, 20_000)
+  cluster.network.healAll()
+  t.equal((await untilCopied(cluster))[0]?.name, owner.name)
+  await until(cluster, 'the old reader has stopped', () => owner.engine.running.length === 0)
 })
 
 t.test('a volume in the pool is back after a prune, without a failover', async (t) => {
