@@ -54,6 +54,7 @@ import { KnownMachines } from './cluster-state/known-machines.ts'
 import type { MachineSummary } from '../core/records/summaries.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
+import { forecastCall } from './leader/alerts/forecast.ts'
 import { explainCall } from './leader/placement/explanation.ts'
 import { quorumCall, type QuorumReport } from './leader/voters/quorum-report.ts'
 import { LeaderControllers, type LeaderControllersOptions } from './leader/leader-controllers.ts'
@@ -358,6 +359,7 @@ export class ClusterCore {
       secondClusterHandler(this.#secondClusterContext()),
       handle(identityCall, (request, context) => this.#answerIdentity(request, context)),
       handle(explainCall, (unit) => this.#leaderControllers?.explain(unit) ?? null),
+      handle(forecastCall, () => this.#leaderControllers?.forecast() ?? null),
       handle(quorumCall, () => this.#ownQuorum()),
     ]
   }
@@ -748,6 +750,8 @@ export class ClusterCore {
   }
 
   readonly askScheduler = (unit: string) => this.forwarder.callLeader(explainCall, unit)
+
+  readonly askForecast = () => this.forwarder.callLeader(forecastCall, {})
 
   #ownQuorum(): QuorumReport {
     const report = this.#leaderControllers?.quorum()

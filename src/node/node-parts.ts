@@ -234,6 +234,7 @@ function createApiContext(context: PartContext, parts: Parts, agent: Agent): Api
     connect: (host) => core.connect(host),
     quorum: () => core.quorum(),
     askScheduler: core.askScheduler,
+    askForecast: core.askForecast,
     secretMatches: (request) => core.secretMatches(request),
     sendTestAlert: (name) => core.alerting.sendTestAlert(name),
     listBackups: (machine, request) => core.forwarder.call(machine, listBackupsCall, request),

@@ -26,6 +26,19 @@ export const importRules: Readonly<Record<string, Rule>> = {
     types: ['core/records'],
   },
   'core/alerts': { folders: ['base', 'core/volumes'], packages: [], types: ['core/records'] },
+  'core/volumes': { folders: ['base'], packages: [], types: ['core/records', 'core/placement'] },
+  'core/what-if': {
+    folders: [
+      'base',
+      'core/liveness',
+      'core/network',
+      'core/placement',
+      'core/volumes',
+      'core/voters',
+    ],
+    packages: [],
+    types: ['core/records'],
+  },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
   // node:zlib is for `crc32` and for compressing the stored copies of unit logs, and node:async_hooks for
   // `AsyncLocalStorage`.

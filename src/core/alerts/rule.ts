@@ -32,6 +32,16 @@ interface UnplacedUnit {
   readonly boundTo: readonly string[]
 }
 
+/** A service or a floating address that is meant to survive the loss of `machine`, and would not. */
+export interface BrokenPromise {
+  readonly subject: string
+  readonly promise: 'failover' | 'replicas' | 'host-name' | 'address'
+  readonly machine: Pick<MachineRecord, 'id' | 'name'>
+  readonly keepsQuorum: boolean
+  /** Two predictions in a row agree. A single one may have met an update, and stays for long in a large cluster. */
+  readonly isConfirmed: boolean
+}
+
 /**
  * The cluster as the leader sees it. A rule iterates over each `Iterable` at most once. The facts about units leave out
  * the instances of jobs.
@@ -72,6 +82,8 @@ export interface ClusterFacts {
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
   readonly services: readonly ServiceStatus[]
   readonly volumes: VolumeFacts
+  /** Undefined until this leader has made its first prediction. */
+  readonly brokenPromises?: readonly BrokenPromise[] | undefined
   readonly projectOf: (service: string) => string | undefined
 }
 
@@ -85,8 +97,8 @@ export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'desc
   /** The ids of the machines whose silences cover the problem. By default, the id of `machine`. */
   readonly causedBy?: readonly string[]
   /**
-   * The problem was last seen on a machine that is now lost. It keeps an existing alert firing, but does not fire a new
-   * one.
+   * The problem is uncertain, for example because its machine is now lost. It keeps an existing alert firing, but does not
+   * fire a new one.
    */
   readonly isOutdated?: boolean
 }
@@ -104,6 +116,8 @@ export interface AlertRule {
   readonly plural: string
   /** The command that lists all problems of the rule. */
   readonly command: string
+  /** While this returns false, the rule's alerts and timers stay as they are. */
+  readonly hasFacts?: (facts: ClusterFacts) => boolean
   /**
    * Yields the problems. If several have the same subject, only the first is used. In a long list, yields undefined for
    * each item without a problem, so that the caller can let the event loop run.

@@ -19,6 +19,7 @@ import {
   subnetSettingsIgnored,
   systemImageOld,
 } from './machine-rules.ts'
+import { wouldNotSurvive } from './promise-rules.ts'
 import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
 import {
@@ -51,6 +52,7 @@ export const rules: readonly AlertRule[] = [
   volumeCopyStale,
   volumeOperationFailing,
   volumeFirstCopySlow,
+  wouldNotSurvive,
   nearLimit,
   clockSkew,
   overlayFailing,

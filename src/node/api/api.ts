@@ -6,6 +6,7 @@ import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
 import { drainRoutes } from './machines/drain.ts'
+import { whatIfRoutes } from './machines/what-if.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
 import { bmcRoutes, machineBmcRoutes } from './machines/bmcs.ts'
 import { powerOffRoutes } from './machines/power-off.ts'
@@ -101,6 +102,7 @@ const mainRoutes = [
   machineBmcRoutes,
   drainRoutes,
   leaveRoutes,
+  whatIfRoutes,
   rebalanceRoutes,
   usageRoutes,
   metricsRoutes,

@@ -23,6 +23,7 @@ import type { StoredImage } from '../assets/assets.ts'
 import type { AuditLog } from '../audit/audit-log.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { Builds } from '../blobs/builds.ts'
+import type { ForecastSummary } from '../leader/alerts/forecast.ts'
 import type { Explanation } from '../leader/placement/explanation.ts'
 import type { QuorumReport } from '../leader/voters/quorum-report.ts'
 import type { MetricsHistory } from '../metrics/history-keeper.ts'
@@ -115,6 +116,8 @@ export interface ApiContext {
   readonly quorum: () => Promise<QuorumReport>
   /** Calls `PlacementController.explain` on the leader. Rejects as `quorum` does. */
   readonly askScheduler: (unit: string) => Promise<Explanation | null>
+  /** Calls `Forecast.summary` on the leader. Rejects as `quorum` does. Absent only in tests. */
+  readonly askForecast?: () => Promise<ForecastSummary | null>
   /** The output of units on any machine. */
   readonly logs: LogAccess
   /**

@@ -41,6 +41,7 @@ import type { Autoscaling } from './autoscalers/autoscaling.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { ScheduleController } from './schedules/controller.ts'
+import { Forecast } from './alerts/forecast.ts'
 import { ProxyController } from './proxy.ts'
 import { VolumeController } from './volumes/controller.ts'
 import { type BackupControllerOptions, backupController } from './backups.ts'
@@ -79,6 +80,7 @@ export class LeaderControllers {
   #leases: LeaseController | undefined
   #voters: VotersController | undefined
   #placement: PlacementController | undefined
+  #forecast: Forecast | undefined
 
   constructor(options: LeaderControllersOptions) {
     this.#options = options
@@ -121,6 +123,8 @@ export class LeaderControllers {
   }
 
   explain = (unit: string) => this.#placement?.explain(unit)
+
+  forecast = () => this.#forecast?.summary()
 
   handleApplied(command: Command): void {
     this.#leases?.handleApplied(command)
@@ -182,6 +186,8 @@ export class LeaderControllers {
       { ...context, ...options.certificates },
       leaderTerm,
     )
+    const forecast = new Forecast(context, leaderTerm)
+    this.#forecast = forecast
     this.#liveness = liveness
     this.#leases = leases
     this.#placement = placement
@@ -204,7 +210,7 @@ export class LeaderControllers {
       autoscaling.createController(context, leaderTerm),
       new Deliveries(context, leaderTerm, options.send),
       certificates,
-      new AlertController(context, leaderTerm, { placement, quorum, certificates }),
+      new AlertController(context, leaderTerm, { placement, quorum, certificates, forecast }),
       jobs.createController({ ...context, imageChecks: rollout.imageChecks }, leaderTerm, clocks),
       new ScheduleController(context, leaderTerm, clocks),
       backupController(context, leaderTerm, clocks, options),

@@ -23,6 +23,7 @@ import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
+import { findImagesCall } from '../what-if/calls.ts'
 import { bytesSchema, defineCall, defineStreamingCall, type RequestOf } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler, handleStreaming } from '../wire/handlers.ts'
@@ -152,10 +153,17 @@ export class PeerImages {
   handlers(): readonly Handler[] {
     return [
       handle(locateCall, ({ name }, { peer }) => this.#locate(name, peer.machineId)),
+      handle(findImagesCall, ({ names }) => this.#find(names)),
       handleStreaming(readCall, (request, { peer }, signal) =>
         this.#send(request, peer.machineId, signal),
       ),
     ]
+  }
+
+  async #find(names: readonly string[]): Promise<string[]> {
+    const found: string[] = []
+    for (const name of names) if ((await this.#idOf(name)) !== undefined) found.push(name)
+    return found
   }
 
   /**

@@ -2,7 +2,6 @@
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { MachineId } from '../../base/ids.ts'
 import { Explainer } from '../../core/placement/explain.ts'
 import type { Snapshot } from '../../core/placement/types.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
@@ -33,7 +32,7 @@ import {
   unusedBundle,
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
-import { labelRefusalOf } from '../../core/volumes/label-rules.ts'
+import { candidatesIn } from '../../core/volumes/candidates.ts'
 import { holdsVolumes } from '../../core/volumes/next-step.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -49,8 +48,8 @@ import {
   type StoreContext,
   unchanged,
 } from '../cluster-state/record-access.ts'
+import type { Consistency } from '../replica/store-access.ts'
 import { schedulerUnitOf, unitFileOf } from '../cluster-state/unit-files.ts'
-import type { Capacity } from '../../base/units/resources.ts'
 
 /** The records about volumes, as of one moment. */
 export interface VolumeRecords {
@@ -77,7 +76,15 @@ export function* bundlesOf(
 ): Generator<undefined, ReadonlyMap<string, Bundle>> {
   const users: VolumeUser[] = []
   yield* forEachYielding(units, (unit) => {
-    const { needs, rules, volumePolicy: policy, image, job, isOneOff, onlyReadsVolumes } = unitFileOf(unit)
+    const {
+      needs,
+      rules,
+      volumePolicy: policy,
+      image,
+      job,
+      isOneOff,
+      onlyReadsVolumes,
+    } = unitFileOf(unit)
     const { volumes = [] } = needs
     if (rules === undefined || rules.global || (volumes.length === 0 && rules.group === undefined))
       return
@@ -162,10 +169,13 @@ export class VolumeModel {
   }
 }
 
-/** Reads the whole cluster, linearizably. */
-export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clock'>) {
+/** Reads the whole cluster. */
+export async function readVolumeModel(
+  context: Pick<StoreContext, 'store' | 'clock'>,
+  consistency: Consistency = 'linearizable',
+) {
   const { store, clock } = context
-  const cluster = await readClusterWithFiles(context, 'linearizable')
+  const cluster = await readClusterWithFiles(context, consistency)
   const records = await readVolumeRecords(store)
   const schedules = await listRecords(store, keyspace.schedules, 'local')
   const bundles = await new TimeSlices(clock).runToEnd(
@@ -178,53 +188,14 @@ export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clo
 /** The leader asks about many bundles with one snapshot, for example after the loss of a machine. */
 const explainers = new WeakMap<Snapshot, Explainer>()
 
-/**
- * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
- * Restricted labels apply also while no unit should run.
- */
+/** See `candidatesIn`. */
 export function* candidatesOf(
-  { bundle, records, machine: recordOf }: Situation,
+  situation: Situation,
   snapshot: Snapshot,
 ): Generator<undefined, Candidate[]> {
   const explainer = explainers.get(snapshot) ?? (yield* Explainer.fromSnapshotYielding(snapshot))
   explainers.set(snapshot, explainer)
-  const names = new Set(bundle.users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
-  const moving = snapshot.units.filter(
-    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
-  )
-  const sum = (key: keyof Capacity): number =>
-    moving.reduce((all, { needs }) => all + needs[key], 0)
-  const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }
-  const nameOf = (id: MachineId): string => recordOf(id)?.name ?? id
-  const refusals = new Map<string, string | undefined>()
-  for (const { name, needs, rules } of moving) {
-    yield undefined
-    // Each unit stands for all: it needs the capacity of all, and nothing holds it where it is.
-    const unit = {
-      name,
-      wanted: true,
-      needs: { ...needs, ...total },
-      rules: { ...rules, group: undefined, machineOf: [] },
-    }
-    for (const { machine, verdict, obstacle, text } of explainer.why(unit, nameOf)) {
-      const isRefused = verdict === 'refused' && obstacle?.kind !== 'oldCopy'
-      refusals.set(
-        machine,
-        refusals.get(machine) ?? (isRefused ? `${name} may not run: ${text}` : undefined),
-      )
-    }
-  }
-  for (const { id, status, drain } of snapshot.machines) {
-    const hasDisk = recordOf(id)?.durable === true
-    const state = status !== 'ready' ? 'is not ready' : drain !== 'none' ? 'is drained' : undefined
-    const problem = state ?? (hasDisk ? undefined : 'has no disk')
-    refusals.set(id, problem === undefined ? refusals.get(id) : `the machine ${problem}`)
-  }
-  const labelRefusal = labelRefusalOf(bundle, records)
-  return [...refusals].map(([machine, refusal]) => ({
-    machine,
-    refusal: refusal ?? labelRefusal(recordOf(machine)),
-  }))
+  return yield* candidatesIn(situation, snapshot, explainer)
 }
 
 /** The writes that begin an operation. Throws like `newOperation`, and JGD_TOO_MANY. */

@@ -28,6 +28,7 @@ import { admit } from './machines/admit.ts'
 import { boots } from './machines/boots.ts'
 import { connect } from './machines/connect.ts'
 import { drain, undrain } from './machines/drain.ts'
+import { whatIf } from './machines/what-if.ts'
 import { leave, rm } from './machines/leave.ts'
 import { machines, show } from './machines/machines.ts'
 import { metadata } from './machines/metadata.ts'
@@ -87,6 +88,7 @@ const machine = defineGroup('machine', 'List, admit, drain and remove machines',
   machines,
   show,
   top,
+  whatIf,
   metadata,
   admit,
   drain,

@@ -47,6 +47,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'Join, remove and readdress machines; choose the voters',
     ),
     page('access', 'Give and revoke access', 'Tokens, certificates for people, and a new CA'),
+    page('what-if', 'Predict a failure', 'See what the loss of a machine or a rack would cost'),
     page('maintenance', 'Maintain a machine', 'Drain it, reboot it, free its disk'),
     page('upgrade', 'Upgrade', 'Replace the binary or the system image of all machines'),
     page('backup', 'Back up and restore', 'Keep volumes, secrets and services outside the cluster'),

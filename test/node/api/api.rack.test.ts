@@ -101,6 +101,8 @@ await t.test('units', async (t) => {
   ]
   t.match(await api.call('execInUnit', { ...web, body: concat(frames) }), 'hi')
   await api.call('planRebalance')
+  await api.call('predictLosses')
+  await api.call('getLossSummary')
   await api.call('moveUnit', web)
   const changes = { units: [{ name: 'nowhere.service' }, { name: 'absent.service' }] }
   await api.call('changeUnits', { query: { action: 'submit' }, body: changes })

@@ -410,6 +410,7 @@ const monitorPaths = [
   '/v1/units/:name/metrics/history',
   '/v1/usage',
   '/v1/version',
+  '/v1/what-if/summary',
 ]
 
 t.test('a monitor token reads states, but no files, messages, keys or output', async (t) => {

@@ -51,6 +51,7 @@ t.test('why, plan and rebalance requests yield to the event loop repeatedly', as
   for (const [command, ask] of [
     ['why', () => node.ask('GET', '/v1/units/u-0.service/why')],
     ['rebalance', () => node.ask('GET', '/v1/rebalance?max=1')],
+    ['what-if', () => node.ask('GET', '/v1/what-if?machine=n2')],
     ['plan', () => node.ask('POST', '/v1/plan', { units: [{ name: 'u-0.service' }] })],
   ] as const) {
     let response: Awaited<ReturnType<typeof ask>> | undefined

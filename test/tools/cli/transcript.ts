@@ -182,7 +182,7 @@ class Transcript {
         .replaceAll(this.#directory, '/shop')
         // These parts of `status` depend on the timing.
         .replaceAll(
-          /^(?:cluster|node|leader|voters|store|revision) {2}.*\n|\nrecent events:\n[^]*/gm,
+          /^(?:cluster|node|leader|voters|what if|store|revision) {2}.*\n|\nrecent events:\n[^]*/gm,
           '',
         )
         .replaceAll(/\bleader m\d/g, 'leader mN')

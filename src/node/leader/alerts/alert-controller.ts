@@ -121,6 +121,7 @@ export class AlertController {
     const stored = await listRecords(store, alerts, 'local', { under: [rule.name] })
     if (this.#leaderTerm.signal.aborted) return
     metrics.gauge('jangada_alerts_firing', stored.length, { rule: rule.name })
+    if (rule.hasFacts?.(facts) === false) return
     const firing = new Map(stored.map(({ value }) => [value.subject, value]))
     const saved = await readLocalRecord(store, alertTimers, rule.name)
     const nowMs = clock.monotonicMs()

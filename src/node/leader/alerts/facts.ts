@@ -26,13 +26,14 @@ import {
   volumeStores,
 } from '../../../core/records/keyspace.ts'
 import { defaults } from '../../../core/records/settings.ts'
-import { volumeFactsOf } from '../../../core/volumes/copies.ts'
+import { copiesOf, copyAgeMsMax, volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
+import type { Forecast, ForecastInput } from './forecast.ts'
 import { targetKeyOf } from '../../backups/tasks.ts'
 
 /** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
@@ -48,6 +49,7 @@ export interface AlertSources {
   >
   readonly quorum: () => QuorumReport
   readonly certificates: Pick<CertificateController, 'facts'>
+  readonly forecast: Pick<Forecast, 'update'>
 }
 
 export class FactSource {
@@ -87,6 +89,36 @@ export class FactSource {
 
   /** Undefined until all records are read, because incomplete facts would wrongly resolve alerts. */
   read(): ClusterFacts | undefined {
+    const facts = this.#readRecords()
+    if (facts === undefined) return undefined
+    return { ...facts, brokenPromises: this.#sources.forecast.update(this.#forecastInput(facts)) }
+  }
+
+  /** Each round of a standby changes its report, so only a copy that becomes recent or too old counts as a change. */
+  #forecastInput({ volumes: copies, voters, machines }: ClusterFacts): ForecastInput {
+    const { records } = this.#sources.placement
+    const own = this.#views
+    const views = [
+      records.machines,
+      records.units,
+      records.placements,
+      records.crashes,
+      own.volumes,
+      own.sets,
+      own.addresses,
+      own.serviceStatuses,
+    ]
+    const recent = copies.sets.map((set) =>
+      copiesOf(set, copies).map(({ ageMs = Infinity }) => ageMs <= copyAgeMsMax(set.policy)),
+    )
+    return {
+      version: JSON.stringify([views.map(({ revision }) => revision), voters, recent]),
+      machines: machines.filter(({ status }) => status !== 'left').length,
+      units: Math.max(records.units.items.size, records.placements.items.size),
+    }
+  }
+
+  #readRecords(): ClusterFacts | undefined {
     const { records } = this.#sources.placement
     const viewsReady = Object.values(this.#views).every(({ revision }) => revision !== undefined)
     const certificates = this.#sources.certificates.facts()

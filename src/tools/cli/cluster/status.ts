@@ -5,7 +5,7 @@ import { listNames } from '../../../base/text/text.ts'
 import type { PublicUnitRow, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { StatusReport } from '../../../node/api/status/response-schemas.ts'
 import { defineCommand } from '../command.ts'
-import { agoText, countText, sizeText } from '../format.ts'
+import { agoText, countText, durationText, sizeText } from '../format.ts'
 import { addressText } from '../network/addresses.ts'
 import { encryptionText } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -49,7 +49,8 @@ export const status = defineCommand({
     if (units.length > 0) return printUnitStatus(args, units, lines)
     const node = openNode(args)
     const report = await readStatus(node, !args.json)
-    printResult(args, report, clusterLines(report, environment.wallMs()))
+    const whatIf = args.json ? [] : await readWhatIfRows(node, report)
+    printResult(args, report, clusterLines(report, whatIf, environment.wallMs()))
   },
 })
 
@@ -73,13 +74,29 @@ async function readStatus(node: NodeClient, brief: boolean): Promise<Report> {
   }
 }
 
+/** The status is printed without this row if the leader has no answer, or the caller may not ask. */
+async function readWhatIfRows(node: NodeClient, { stale, leader }: Report): Promise<string[][]> {
+  if (stale !== false || leader === null) return []
+  const summary = await node.getLossSummary().catch((error: unknown) => {
+    if (!isJangadaError(error)) throw error
+  })
+  if (summary?.last === undefined) return []
+  const { critical, ageMs } = summary.last
+  const age = `as of ${durationText(ageMs)} ago`
+  const text =
+    critical.length === 0
+      ? `survives the loss of any one machine, ${age}`
+      : `does not survive the loss of ${listNames(critical, ' or ')}, ${age}; see jangada machine what-if`
+  return [['what if', text]]
+}
+
 function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report): string {
   const full = fullSinceMs === null ? '' : ', FULL'
   if (usedBytes === null || userQuotaBytes === null) return `unknown${full}`
   return `${sizeText(usedBytes)} of ${sizeText(userQuotaBytes)}${full}`
 }
 
-function clusterLines(report: Report, nowMs: number): string[] {
+function clusterLines(report: Report, whatIf: readonly string[][], nowMs: number): string[] {
   const { node, leader, members, machines, services, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
@@ -101,6 +118,7 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ...serviceCounts(services),
     ...jobRows(units),
     ...(encryption === undefined ? [] : [['overlay', encryption]]),
+    ...whatIf,
     ['store', storeText(report)],
     ['revision', String(report.revision)],
   ]

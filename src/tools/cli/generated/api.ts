@@ -2156,6 +2156,17 @@ export interface LogStart {
   }[]
 }
 
+/** Empty for a limited token, and while no leader has an answer. */
+export interface LossSummary {
+  /** The last prediction. */
+  last?: {
+    /** The names of the machines whose loss the cluster would not survive. */
+    critical: readonly string[]
+    /** How long ago that was known to be true. */
+    ageMs: number
+  }
+}
+
 /** The machine has joined. */
 export interface MachineAdmitted {
   /** Distinguishes an admitted machine from a pending one. */
@@ -2821,6 +2832,29 @@ export interface PowerOnResponse {
   links: readonly string[]
   /** When the node handled the request. A later boot or registration shows that the machine is on. In Unix milliseconds. */
   sentMs: number
+}
+
+/** What the loss of some machines does. */
+export interface PredictedLoss {
+  /** The machines or labels that were asked for. */
+  name: string
+  /** The names of the machines. */
+  machines: readonly string[]
+  /** The quorum holds, and all services, failovers and addresses come through. */
+  survives: boolean
+  /** A majority of the voters is left. */
+  keepsQuorum: boolean
+  /** The services that are affected. */
+  services: readonly ServiceOutcome[]
+  /** The floating addresses that lose their holder. */
+  addresses: readonly {
+    /** The floating address. */
+    address: string
+    /** The name of its next holder, if it gets one. */
+    to?: string
+  }[]
+  /** The names of the machines that are off, and are woken. */
+  woken: readonly string[]
 }
 
 /** The preferred role of a machine. The leader applies it asynchronously. */
@@ -3718,6 +3752,34 @@ export interface ServiceChange {
   /** `started`: the service was not ready, and its file is the same. */
   change:
     'created' | 'updated' | 'scaled' | 'restarted' | 'started' | 'stopped' | 'removed' | 'none'
+}
+
+/** What a loss does to a service. */
+export interface ServiceOutcome {
+  /** The name of its template, or of its only unit. */
+  service: string
+  /** `serves`: a healthy container keeps running. `down`: none does, and none is replaced. */
+  outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
+  /** How many it has now. */
+  containers: number
+  /** How many of them stop. */
+  stopped: number
+  /** How many of those start again. */
+  replaced: number
+  /** The names of the machines on which they start. */
+  to: readonly string[]
+  /** How long the cluster waits before it starts the last of them. */
+  afterMs?: number
+  /** A failover loses the writes of at most this long. */
+  lossMs?: number
+  /** Why a container is not replaced. */
+  reason?: string
+  /** What would help. */
+  hint?: string
+  /** A service that stays down, and on which this one depends. */
+  lacks?: string
+  /** What the service has asked for in vain. */
+  brokenPromise?: 'failover' | 'replicas' | 'host-name'
 }
 
 /** A service, as the leader judges it. */
@@ -5136,6 +5198,14 @@ export interface VolumesResponse {
   stores: readonly VolumeStore[]
 }
 
+/** The predicted losses. */
+export interface WhatIfResponse {
+  /** The cluster survives each of the losses. */
+  survives: boolean
+  /** One for each set of machines that fail together. */
+  losses: readonly PredictedLoss[]
+}
+
 /** Which machines may run a unit, and why. */
 export interface WhyResponse {
   /** The revision of the store at which the data was read. */
@@ -5511,6 +5581,24 @@ export abstract class Operations {
       path: `/v1/machines/${encodeURIComponent(id)}/leave`,
       body,
     })
+  }
+
+  /** Says what would happen if machines lost power now. */
+  predictLosses(
+    query?: Loose<{
+      /**
+       * The machines that fail together: names, ids, or labels as `KEY=VALUE`. By default, each ready machine and each failure domain fails in turn.
+       * @maxItems 64
+       */
+      machine?: readonly string[]
+    }>,
+  ): Promise<WhatIfResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/what-if`, query })
+  }
+
+  /** The leader's last prediction for the loss of any one machine. */
+  getLossSummary(): Promise<LossSummary> {
+    return this.requestJson({ method: 'GET', path: `/v1/what-if/summary` })
   }
 
   /** Lists the units that would be placed better elsewhere. */

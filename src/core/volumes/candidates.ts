@@ -1,0 +1,55 @@
+/** Finds the machines to which a bundle may go. */
+import type { MachineId } from '../../base/ids.ts'
+import type { Capacity } from '../../base/units/resources.ts'
+import type { Explainer } from '../placement/explain.ts'
+import type { Snapshot } from '../placement/types.ts'
+import type { Candidate, Situation } from './begin.ts'
+import { labelRefusalOf } from './label-rules.ts'
+
+/**
+ * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
+ * Restricted labels apply also while no unit should run.
+ */
+export function* candidatesIn(
+  { bundle, records, machine: recordOf }: Situation,
+  snapshot: Pick<Snapshot, 'units' | 'machines'>,
+  explainer: Explainer,
+): Generator<undefined, Candidate[]> {
+  const names = new Set(bundle.users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
+  const moving = snapshot.units.filter(
+    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
+  )
+  const sum = (key: keyof Capacity): number =>
+    moving.reduce((all, { needs }) => all + needs[key], 0)
+  const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }
+  const nameOf = (id: MachineId): string => recordOf(id)?.name ?? id
+  const refusals = new Map<string, string | undefined>()
+  for (const { name, needs, rules } of moving) {
+    yield undefined
+    // Each unit stands for all: it needs the capacity of all, and nothing holds it where it is.
+    const unit = {
+      name,
+      wanted: true,
+      needs: { ...needs, ...total },
+      rules: { ...rules, group: undefined, machineOf: [] },
+    }
+    for (const { machine, verdict, obstacle, text } of explainer.why(unit, nameOf)) {
+      const isRefused = verdict === 'refused' && obstacle?.kind !== 'oldCopy'
+      refusals.set(
+        machine,
+        refusals.get(machine) ?? (isRefused ? `${name} may not run: ${text}` : undefined),
+      )
+    }
+  }
+  for (const { id, status, drain } of snapshot.machines) {
+    const hasDisk = recordOf(id)?.durable === true
+    const state = status !== 'ready' ? 'is not ready' : drain !== 'none' ? 'is drained' : undefined
+    const problem = state ?? (hasDisk ? undefined : 'has no disk')
+    refusals.set(id, problem === undefined ? refusals.get(id) : `the machine ${problem}`)
+  }
+  const labelRefusal = labelRefusalOf(bundle, records)
+  return [...refusals].map(([machine, refusal]) => ({
+    machine,
+    refusal: refusal ?? labelRefusal(recordOf(machine)),
+  }))
+}

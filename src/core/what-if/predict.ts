@@ -1,0 +1,230 @@
+/** Says what the loss of some machines would do to the quorum, to each service, and to the floating addresses. */
+import { forEachYielding } from '../../base/concurrency/parts.ts'
+import { machineId } from '../../base/ids.ts'
+import { serviceOf } from '../../base/units/services.ts'
+import { chooseHolder } from '../network/floating.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import { majorityOf } from '../voters/view.ts'
+import { deadlinesOf, Rehearsal } from './rehearsal.ts'
+import type {
+  Cause,
+  Container,
+  Loss,
+  LossFacts,
+  Prediction,
+  ServiceFacts,
+  ServiceOutcome,
+} from './types.ts'
+
+interface Aftermath {
+  readonly facts: LossFacts
+  readonly loss: Loss
+  readonly machines: ReadonlyMap<string, MachineRecord>
+  /** Undefined without a quorum, because nothing is decided then. */
+  readonly rehearsal: Rehearsal | undefined
+  readonly fenced: ReadonlySet<string>
+  /** The units whose volumes are meant to fail over. */
+  readonly withFailover: ReadonlySet<string>
+  /** The results of `runsOn` so far, by `machine/name`. */
+  readonly running: Map<string, boolean>
+}
+
+export function* predictLoss(facts: LossFacts, loss: Loss): Generator<undefined, Prediction> {
+  const after = yield* aftermathOf(facts, loss)
+  const outcomes = new Map<string, ServiceOutcome>()
+  for (const service of facts.services) {
+    const outcome = yield* outcomeOf(service, after)
+    if (outcome !== undefined) outcomes.set(service.name, outcome)
+    yield undefined
+  }
+  yield* addDependents(facts.services, outcomes)
+  const services = facts.services.flatMap(({ name }) => outcomes.get(name) ?? [])
+  const addresses = movedAddresses(after)
+  const keepsQuorum = after.rehearsal !== undefined
+  return {
+    survives:
+      keepsQuorum &&
+      services.every(({ outcome, brokenPromise }) => outcome !== 'down' && !brokenPromise) &&
+      addresses.every(({ to }) => to !== undefined),
+    keepsQuorum,
+    services,
+    addresses,
+    woken: namesOf(after.rehearsal?.woken ?? [], after),
+  }
+}
+
+function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Aftermath> {
+  const statusSinceMs = facts.nowMs + deadlinesOf(facts).lostMs
+  const asLost = ({ power: _power, ...machine }: MachineRecord): MachineRecord =>
+    machine.status === 'ready' ? { ...machine, status: 'lost', statusSinceMs } : machine
+  const machines = new Map(
+    facts.machines.map((each) => [each.id, loss.machines.has(each.id) ? asLost(each) : each]),
+  )
+  const votes = facts.voters.filter((id) => machines.get(id)?.status === 'ready').length
+  const hasQuorum = votes >= majorityOf(facts.voters.length)
+  const fenced = new Set<string>()
+  yield* forEachYielding(facts.fences, ({ unit }) => fenced.add(unit))
+  const withFailover = new Set<string>()
+  yield* forEachYielding(facts.situations, ({ bundle }) => {
+    if (bundle.policy?.failover === undefined) return
+    for (const { name, volumes } of bundle.users) if (volumes.length > 0) withFailover.add(name)
+  })
+  const rehearsal = hasQuorum ? yield* Rehearsal.run(facts, machines) : undefined
+  return { facts, loss, machines, rehearsal, fenced, withFailover, running: new Map() }
+}
+
+const namesOf = (ids: Iterable<string>, { machines }: Aftermath): string[] =>
+  Array.from(ids, (id) => machines.get(id)?.name ?? id).toSorted()
+
+function stops({ unit, machine }: Container, { loss, rehearsal, fenced }: Aftermath): boolean {
+  if (loss.machines.has(machine)) return true
+  if (rehearsal === undefined) return fenced.has(unit)
+  // Other removals finish a move that has begun before the loss.
+  const kind = rehearsal.removals.get(`${machine}/${unit}`)?.kind
+  return kind === 'preempted' || kind === 'obstacle'
+}
+
+/** Undefined if none of the service's containers stops. */
+function* outcomeOf(
+  service: ServiceFacts,
+  after: Aftermath,
+): Generator<undefined, ServiceOutcome | undefined> {
+  const { rehearsal } = after
+  const stranded: Container[] = []
+  const replaced: string[] = []
+  let serving = 0
+  yield* forEachYielding(service.containers, (container) => {
+    if (!stops(container, after)) serving += Number(container.isServing)
+    else if (isReplaced(container, after)) replaced.push(container.unit)
+    else stranded.push(container)
+  })
+  if (stranded.length + replaced.length === 0) return undefined
+  const afterMs = largest(replaced.flatMap((unit) => rehearsal?.placedMs.get(unit) ?? []))
+  const stopped = [...replaced, ...stranded.map(({ unit }) => unit)]
+  const lossMs = largest(stopped.flatMap((unit) => rehearsal?.lossMs.get(unit) ?? []))
+  const outcome = kindOf(serving, replaced.length, lossMs)
+  const promised = stranded.find(({ unit }) => after.withFailover.has(unit))
+  const example = promised ?? stranded[0]
+  const brokenPromise = promised ? 'failover' : outcome === 'down' && promiseOf(service)
+  return {
+    service: service.name,
+    outcome,
+    containers: service.containers.length,
+    stopped: stopped.length,
+    replaced: replaced.length,
+    to: namesOf(new Set(replaced.flatMap((unit) => rehearsal?.machineOf(unit) ?? [])), after),
+    ...(afterMs !== undefined && { afterMs }),
+    ...(lossMs !== undefined && { lossMs: Math.ceil(lossMs) }),
+    ...(example && whyStranded(example, after)),
+    ...(brokenPromise && { brokenPromise }),
+  }
+}
+
+const largest = (values: readonly number[]): number | undefined =>
+  values.length === 0 ? undefined : values.reduce((a, b) => Math.max(a, b))
+
+function kindOf(serving: number, replaced: number, lossMs?: number): ServiceOutcome['outcome'] {
+  if (serving > 0) return 'serves'
+  if (replaced === 0) return 'down'
+  return lossMs === undefined ? 'restarts' : 'fails-over'
+}
+
+function promiseOf({ containers, hasHostName }: ServiceFacts): ServiceOutcome['brokenPromise'] {
+  // A service that is down already has an alert of its own.
+  if (!containers.some(({ isServing }) => isServing)) return undefined
+  if (containers.length > 1) return 'replicas'
+  return hasHostName ? 'host-name' : undefined
+}
+
+function isReplaced({ unit }: Container, after: Aftermath): boolean {
+  const { rehearsal } = after
+  if (rehearsal === undefined || rehearsal.cluster.unit(unit)?.rules.global) return false
+  return rehearsal.machineOf(unit) !== undefined && whyNoStart(unit, after) === undefined
+}
+
+function whyStranded({ unit, machine }: Container, after: Aftermath): Cause {
+  const { rehearsal, loss } = after
+  if (rehearsal === undefined) {
+    const effect = loss.machines.has(machine) ? 'nothing starts elsewhere' : 'fencing stops it'
+    return { reason: `without a quorum, ${effect}` }
+  }
+  if (rehearsal.cluster.unit(unit)?.rules.global) return { reason: 'it is global' }
+  return whyNoStart(unit, after) ?? rehearsal.whyUnplaced(unit, machine)
+}
+
+/** Why the agent of the unit's new machine could not start it. */
+function whyNoStart(unit: string, after: Aftermath): Cause | undefined {
+  const { facts, loss, rehearsal } = after
+  const machine = rehearsal?.machineOf(unit)
+  if (machine === undefined || !rehearsal?.placedMs.has(unit)) return undefined
+  const { neighbours, blobs, image } = facts.startNeedsOf(unit)
+  if (blobs.some((digest) => loss.blobs.has(digest)))
+    return { reason: 'no other member has its files or its built image yet' }
+  if (image?.holders.every((id) => loss.machines.has(id)))
+    return {
+      reason: `no other machine has its image ${image.name}, which is not pulled from a registry`,
+      hint: 'load the image on the other machines',
+    }
+  const missing = neighbours.find((name) => !runsOn(machine, name, after))
+  if (missing === undefined) return undefined
+  return { reason: `it needs ${missing} on its new machine ${namesOf([machine], after).join()}` }
+}
+
+/** `name` is that of a unit or a template. */
+function runsOn(machine: string, name: string, after: Aftermath): boolean {
+  const key = `${machine}/${name}`
+  const known = after.running.get(key)
+  if (known !== undefined) return known
+  // Units in a cycle start together.
+  after.running.set(key, true)
+  const placed = after.rehearsal?.cluster.machines.get(machineId(machine))?.units.keys() ?? []
+  const units = [...placed].filter((unit) => unit === name || serviceOf(unit) === name)
+  const runs = units.length > 0 && units.every((unit) => whyNoStart(unit, after) === undefined)
+  after.running.set(key, runs)
+  return runs
+}
+
+/** A container keeps running when its dependency is gone, but it may be of no use. */
+function* addDependents(
+  services: readonly ServiceFacts[],
+  outcomes: Map<string, ServiceOutcome>,
+): Generator<undefined> {
+  const down = outcomes.values().filter(({ outcome }) => outcome === 'down')
+  const causes = new Map(down.map(({ service }) => [service, service]))
+  if (causes.size === 0) return
+  const dependents = new Map<string, ServiceFacts[]>()
+  yield* forEachYielding(services, (service) => {
+    for (const name of service.dependencies)
+      if (dependents.get(name)?.push(service) === undefined) dependents.set(name, [service])
+  })
+  // The loop also visits the services that it adds.
+  yield* forEachYielding(causes, ([dependency, lacks]) => {
+    for (const { name, containers } of dependents.get(dependency) ?? []) {
+      if (causes.has(name)) continue
+      causes.set(name, lacks)
+      const outcome = outcomes.get(name) ?? {
+        service: name,
+        outcome: 'serves',
+        containers: containers.length,
+        stopped: 0,
+        replaced: 0,
+        to: [],
+      }
+      outcomes.set(name, { ...outcome, lacks })
+    }
+  })
+}
+
+/** The leader moves one address after the other, and each choice counts for the next. */
+function movedAddresses({ facts, loss, machines, rehearsal }: Aftermath): Prediction['addresses'] {
+  const addresses = [...facts.addresses]
+  const input = { machines: [...machines.values()], members: facts.members, addresses }
+  return facts.addresses.flatMap((record, at) => {
+    const { address, holder = '' } = record
+    if (!loss.machines.has(holder)) return []
+    const next = rehearsal && chooseHolder(record, input)
+    if (next === undefined) return { address }
+    addresses[at] = { ...record, holder: next.id }
+    return { address, to: next.name }
+  })
+}

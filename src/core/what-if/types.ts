@@ -1,0 +1,89 @@
+/** The question "what if these machines lose power now?", and its answer. */
+import type { UnitName } from '../../base/ids.ts'
+import type { FencingTimes } from '../../base/units/fencing-times.ts'
+import type { HolderInput } from '../network/floating.ts'
+import type { Snapshot } from '../placement/types.ts'
+import type { Situation } from '../volumes/begin.ts'
+
+/** A launched unit on a ready machine. Rows of jobs, one-off containers and units that have ended are left out. */
+export interface Container {
+  readonly unit: UnitName
+  readonly machine: string
+  readonly isServing: boolean
+}
+
+export interface ServiceFacts {
+  readonly name: string
+  readonly containers: readonly Container[]
+  /** The services that must run before it starts. */
+  readonly dependencies: readonly string[]
+  readonly hasHostName: boolean
+}
+
+/** What a unit needs on a new machine, beyond what the scheduler checks. */
+export interface StartNeeds {
+  /** Units or templates that must run on the same machine. */
+  readonly neighbours: readonly string[]
+  readonly blobs: readonly string[]
+  /** Only for an image that came from no registry. */
+  readonly image?: { readonly name: string; readonly holders: readonly string[] }
+}
+
+export interface Fence {
+  readonly unit: UnitName
+  readonly machine: string
+  /** Undefined while the fencer may not know the unit's times. Only the agent can then confirm the stop. */
+  readonly times: FencingTimes | undefined
+}
+
+/** The cluster as it is now. */
+export interface LossFacts extends HolderInput {
+  readonly nowMs: number
+  readonly snapshot: Snapshot
+  /** The ids of the machines that vote. */
+  readonly voters: readonly string[]
+  readonly fences: readonly Fence[]
+  /** One for each bundle of volumes. */
+  readonly situations: readonly Situation[]
+  readonly services: readonly ServiceFacts[]
+  readonly startNeedsOf: (unit: string) => StartNeeds
+}
+
+export interface Loss {
+  readonly machines: ReadonlySet<string>
+  /** The digests of the blobs that no other member has. */
+  readonly blobs: ReadonlySet<string>
+}
+
+/** Why a container does not come back. */
+export interface Cause {
+  readonly reason: string
+  readonly hint?: string
+}
+
+export interface ServiceOutcome extends Partial<Cause> {
+  readonly service: string
+  readonly outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
+  readonly containers: number
+  readonly stopped: number
+  readonly replaced: number
+  /** The names of the machines that get the replacements. */
+  readonly to: readonly string[]
+  /** Until the last replacement is placed. */
+  readonly afterMs?: number
+  readonly lossMs?: number
+  /** A service that stays down, and on which this one depends, directly or through others. */
+  readonly lacks?: string
+  readonly brokenPromise?: 'failover' | 'replicas' | 'host-name'
+}
+
+export interface Prediction {
+  readonly survives: boolean
+  readonly keepsQuorum: boolean
+  /** Only those that the loss affects. */
+  readonly services: readonly ServiceOutcome[]
+  /** Those that lose their holder, with the name of the next one. */
+  readonly addresses: readonly { readonly address: string; readonly to?: string }[]
+  /** The names of the machines that are off, and would be woken. */
+  readonly woken: readonly string[]
+}

@@ -1,0 +1,64 @@
+/** The API's predictions of the loss of machines. */
+import * as Type from 'typebox'
+import { boolean, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import type { Shape } from '../responses.ts'
+
+const { Optional } = Type
+
+const serviceOutcomeSchema = namedSchema('ServiceOutcome', 'What a loss does to a service.', {
+  service: string('The name of its template, or of its only unit.'),
+  outcome: oneOf(
+    ['serves', 'restarts', 'fails-over', 'down'],
+    '`serves`: a healthy container keeps running. `down`: none does, and none is replaced.',
+  ),
+  containers: integer('How many it has now.'),
+  stopped: integer('How many of them stop.'),
+  replaced: integer('How many of those start again.'),
+  to: strings('The names of the machines on which they start.'),
+  afterMs: Optional(integer('How long the cluster waits before it starts the last of them.')),
+  lossMs: Optional(integer('A failover loses the writes of at most this long.')),
+  reason: Optional(string('Why a container is not replaced.')),
+  hint: Optional(string('What would help.')),
+  lacks: Optional(string('A service that stays down, and on which this one depends.')),
+  brokenPromise: Optional(
+    oneOf(['failover', 'replicas', 'host-name'], 'What the service has asked for in vain.'),
+  ),
+})
+
+const lossSchema = namedSchema('PredictedLoss', 'What the loss of some machines does.', {
+  name: string('The machines or labels that were asked for.'),
+  machines: strings('The names of the machines.'),
+  survives: boolean('The quorum holds, and all services, failovers and addresses come through.'),
+  keepsQuorum: boolean('A majority of the voters is left.'),
+  services: list(serviceOutcomeSchema, 'The services that are affected.'),
+  addresses: list(
+    Type.Object({
+      address: string('The floating address.'),
+      to: Optional(string('The name of its next holder, if it gets one.')),
+    }),
+    'The floating addresses that lose their holder.',
+  ),
+  woken: strings('The names of the machines that are off, and are woken.'),
+})
+
+export const whatIfResponseSchema = namedSchema('WhatIfResponse', 'The predicted losses.', {
+  survives: boolean('The cluster survives each of the losses.'),
+  losses: list(lossSchema, 'One for each set of machines that fail together.'),
+})
+export type WhatIfResponse = Shape<typeof whatIfResponseSchema>
+
+export const forecastResponseSchema = namedSchema(
+  'LossSummary',
+  'Empty for a limited token, and while no leader has an answer.',
+  {
+    last: Optional(
+      Type.Object(
+        {
+          critical: strings('The names of the machines whose loss the cluster would not survive.'),
+          ageMs: integer('How long ago that was known to be true.'),
+        },
+        { description: 'The last prediction.' },
+      ),
+    ),
+  },
+)
