@@ -5,7 +5,7 @@
 import t from 'tap'
 import { BugRunner, parsePlant, readPlants, runWithBug } from './plant.ts'
 
-const knownBugs = 22
+const knownBugs = 23
 
 t.setTimeout(600_000)
 

@@ -150,7 +150,10 @@ export class Rehearsal {
       nowMs: this.#facts.nowMs + this.#nowMs,
     }
     const request = automaticRequest(situation)
-    if (request?.kind !== 'failover') return this.#refuse(situation, whyNoFailover(situation))
+    if (request?.kind !== 'failover') {
+      this.#refuse(situation, whyNoFailover(situation))
+      return
+    }
     const candidates = yield* candidatesIn(situation, this.#snapshot, new Explainer(this.cluster))
     try {
       const { to, set = '' } = newOperation(request, situation, candidates)

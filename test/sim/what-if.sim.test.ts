@@ -1,0 +1,15 @@
+/** A few generated clusters. `npm run test:long -- what-if` runs a thousand. */
+import t from 'tap'
+import { comparePrediction } from './helpers/prediction.ts'
+
+t.setTimeout(300_000)
+
+/** Chosen for their different outcomes. */
+const seeds = [1, 3, 7, 10, 11, 12, 14, 15, 17]
+
+t.test('each loss has the outcome that was predicted', async (t) => {
+  for (const seed of seeds) {
+    const { disagreements } = await comparePrediction(seed)
+    if (!t.same(disagreements, [], `seed ${seed} agrees with its prediction`)) return
+  }
+})
