@@ -4,6 +4,7 @@
  */
 import { serviceOf } from '../../../src/base/units/services.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import { isCommitted } from '../../../src/core/volumes/next-step.ts'
 import type { WhatIfResponse } from '../../../src/node/api/machines/response-schemas.ts'
 import { SeededRandom } from '../../support/random.ts'
 import { SimulatedCluster } from '../cluster.ts'
@@ -161,6 +162,12 @@ async function startCluster(seed: number, random: SeededRandom, workloads: Workl
   }
   if (cluster.shape.workers === undefined) await request(cluster, 'PUT', `/v1/addresses/${address}`)
   await cluster.runFor(random.integer(3000, 4000))
+  // A move into the pool that is repeated restarts its units, with or without a loss.
+  const isPooled = (): boolean => cluster.records.volumeOperations.values.every(isCommitted)
+  if (!isPooled()) {
+    await until(cluster, 'the volumes are in the pool', isPooled)
+    await cluster.runFor(3000)
+  }
   return cluster
 }
 
