@@ -8,13 +8,17 @@ import {
 import { conditionOf, conditionsMax } from '../../base/machines/status.ts'
 import type { ConditionRecord, MachineRecord } from '../records/schemas/machine.ts'
 
+/** One long loss, such as a reboot, must not turn a few very short ones into flapping. */
+const countedLossMsMax = 20_000
+
 /** The record of a ready machine that is lost now. A loss during maintenance does not count. */
 export function afterLoss(machine: MachineRecord, nowMs: number): MachineRecord {
   const { losses: _losses, ...rest } = machine
   const lost = { ...rest, status: 'lost', statusSinceMs: nowMs } as const
   if (machine.drain !== undefined || machine.power !== undefined) return lost
-  const count = (currentLosses(machine, nowMs)?.count ?? 0) + 1
-  const losses = { count, earlierMs: totalLostMs(machine, nowMs), lastMs: nowMs }
+  const { count = 0, earlierMs = 0 } = currentLosses(machine, nowMs) ?? {}
+  const sumMs = Math.min(totalLostMs(machine, nowMs), earlierMs + countedLossMsMax)
+  const losses = { count: count + 1, earlierMs: sumMs, lastMs: nowMs }
   const record = { ...lost, losses }
   if (!isFlapping(record, nowMs) || conditionOf(machine, 'Flapping')) return record
   const conditions = [flappingCondition(nowMs), ...(machine.conditions ?? [])]

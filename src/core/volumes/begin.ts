@@ -90,6 +90,12 @@ export function situationFor(request: OperationRequest, situation: Situation): S
 const isInBrokenPool = ({ sets, machine }: Situation): boolean =>
   sets.some(({ owner }) => hasBrokenPool(machine(owner)))
 
+/** A broken pool may recover, and then a unit without fencing would write again. */
+const hasLiveWriter = (situation: Situation): boolean =>
+  isInBrokenPool(situation) &&
+  unfencedOf(situation) !== undefined &&
+  situation.sets.some(({ owner }) => situation.machine(owner)?.status === 'ready')
+
 /** Whether `newOperation` reads its `candidates`, which are expensive to find. */
 export function changesMachine(request: OperationRequest, situation: Situation): boolean {
   if (request.kind === 'move' || request.kind === 'failover') return true
@@ -121,6 +127,7 @@ export function newOperation(
     owner === undefined || changesMachine(request, situation)
       ? chooseTarget(request, situation, policy ? needingPool(candidates, situation) : candidates)
       : owner
+  const outlastsLosses = kind === 'move' && keepsSet && ownerFlaps(whole, situation)
   return {
     kind,
     imported,
@@ -132,7 +139,8 @@ export function newOperation(
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
     ...(keepsSet && { set: whole.id }),
     ...(policy && { policy }),
-    ...(kind === 'move' && keepsSet && ownerFlaps(whole, situation) && { outlastsLosses: true }),
+    ...(outlastsLosses && { outlastsLosses }),
+    ...((outlastsLosses || hasLiveWriter(situation)) && { needsStopReport: true }),
     ...(request.backupTask && { backupTask: request.backupTask }),
   }
 }

@@ -163,6 +163,10 @@ export class Rehearsal {
         (latestMs, { name }) => Math.max(latestMs, this.#fencedMs.get(name) ?? 0),
         this.#nowMs,
       )
+      if (stoppedMs === Infinity) {
+        this.#refuse(situation, { reason: 'its old container may run without fencing' })
+        return
+      }
       // Units that have waited only for the same fence are placed before the operation ends.
       this.#at(stoppedMs + 1, () => {
         this.#moveVolumes(situation, to)

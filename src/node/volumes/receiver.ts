@@ -28,6 +28,8 @@ const smallRoundBytes = 16 * 2 ** 20
 const roundsMax = 5
 /** Changes may never fit this machine's snapshot, for example if its files have flags of `chattr` that the owner's lack. */
 const failuresBeforeFullCopy = 3
+/** If the full copy fails too, the next one must not follow soon. */
+const failuresBetweenFullCopies = 100
 /** An import fails if its client sends nothing for this long. */
 const uploadIdleMs = 120_000
 const poolProblemMs = 60_000
@@ -58,7 +60,7 @@ export class VolumeReceiver {
   readonly #context: VolumeContext
   readonly #source: VolumeSource
   readonly #rounds = new KeyedQueues()
-  /** By set: how often btrfs has failed on changes, since the last complete round or attempt at a full copy. */
+  /** By set: how often btrfs has failed on changes, since the last complete round. A failed full copy makes it negative. */
   readonly #failures = new Map<string, number>()
 
   constructor(context: VolumeContext, source: VolumeSource) {
@@ -82,7 +84,7 @@ export class VolumeReceiver {
         const keepsFailing = (this.#failures.get(set.id) ?? 0) >= failuresBeforeFullCopy
         // Stopped units must not wait for a full copy.
         if (!keepsFailing || operation !== undefined) throw error
-        this.#failures.delete(set.id)
+        this.#failures.set(set.id, failuresBeforeFullCopy - failuresBetweenFullCopies)
         return this.#fetch(set, { isFull: true }, progress)
       }
     })

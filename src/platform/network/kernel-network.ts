@@ -10,6 +10,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { isIn, parseIpv4, parseSubnet, unspecified } from '../../base/network/ipv4.ts'
 import type { KernelChange, KernelNetwork } from '../../ports/network/kernel-network.ts'
 import { jangadaBridgePrefix } from '../docker/bridges.ts'
+import { hasEngineFirewallRules } from '../engine/firewall.ts'
 import { enablesForwarding, readEngineSettings } from '../engine/settings.ts'
 import { loadKoffi } from '../koffi.ts'
 import { loadSocketCalls, type SocketCalls } from '../sockets/socket-calls.ts'
@@ -123,6 +124,12 @@ async function restoreForwarding(addresses: readonly string[], root: string): Pr
     const message = `it is off on ${links.join(', ')}, and the engine's "ip-forward" is false`
     throw new JangadaError('JGD_CONFLICT', message)
   }
+  // Without the engine's rules, the machine would be an open router. The engine's restart restores both.
+  if ((await hasEngineFirewallRules(root)) === false)
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      "the engine's firewall rules are missing too; restart the engine",
+    )
   for (const link of ['all', ...links])
     if (isForwardingOff(link)) await writeFile(`${settingsDirectory}/${link}/forwarding`, '1')
   return true

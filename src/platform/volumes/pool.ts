@@ -43,7 +43,7 @@ if [ ! -e pool.img ]; then
 fi
 mkdir -p pool
 mountpoint -q pool || mount -t btrfs -o loop,noatime,nodiscard,flushoncommit "$1/pool.img" "$1/pool"
-[ -z "$is_new" ] || btrfs balance start -m pool`
+[ -z "$is_new" ] || btrfs balance start -m pool || true`
 
 const growScript = `fallocate -l "$2" "$1/pool.img"; sync "$1/pool.img"
 losetup -c "$(findmnt -fno SOURCE "$1/pool")"

@@ -21,6 +21,7 @@ t.test('a machine flaps when its unplanned losses are both many and long', async
   t.ok(isFlapping(afterLosses(three), nowMs))
   t.equal(totalLostMs(afterLosses(three), nowMs), 31_000)
   t.notOk(isFlapping(afterLosses([50_000, 50_000]), nowMs))
+  t.notOk(isFlapping(afterLosses([50_000, 1000, 1000]), nowMs))
   t.notOk(isFlapping(afterLosses([1000, 1000, 1000]), nowMs))
   t.notOk(isFlapping(afterLosses(three, { drain: { sinceMs: 0 } }), nowMs))
 })

@@ -13,6 +13,7 @@ const countFencerRequests = (fixture: AgentFixture): (() => number) => {
   fencer.connect = (clock, untilRunning) => {
     const connection = connect(clock, untilRunning)
     return {
+      ...connection,
       send: (request) => {
         requestCount += 1
         return connection.send(request)

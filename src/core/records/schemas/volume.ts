@@ -105,6 +105,8 @@ export const volumeOperationSchema = Type.Object({
   isAutomatic: Type.Optional(Type.Literal(true)),
   /** The source of this move flaps. So the move outlasts each loss that is too short for a failover. */
   outlastsLosses: Type.Optional(Type.Literal(true)),
+  /** The units count as stopped only when `from` has reported that, even if it is lost meanwhile. */
+  needsStopReport: Type.Optional(Type.Literal(true)),
   /** The id of the task of backups that has begun the operation. The operation ends with that task. */
   backupTask: Type.Optional(text),
   /** How many attempts of the leader have failed just before this one. */

@@ -41,6 +41,7 @@ import {
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { hasReplacedOldFile } from '../../cluster-state/left-machines.ts'
 import { readLocalRecord, timeSlicedReader, unchanged } from '../../cluster-state/record-access.ts'
 import {
   bundlesOf,
@@ -215,7 +216,11 @@ export class VolumeController {
           isTransient && this.#cluster.placements.get(operation.from, name) !== undefined,
       ),
       areUnitsStopped:
-        phase === 'stopping' && (await this.#areStopped(operation, from?.status === 'ready')),
+        phase === 'stopping' &&
+        (await this.#areStopped(
+          operation,
+          from?.status === 'ready' || operation.needsStopReport === true,
+        )),
       areUnitsReady: phase === 'starting' && (await this.#areReady(lasting, operation, situation)),
     }
   }
@@ -224,9 +229,9 @@ export class VolumeController {
    * Reads the store, which has applied the lock, because a view might lack a placement from just before it. A machine
    * that is not ready reports no stop: its units are fenced, or an operator has confirmed that it is off.
    */
-  async #areStopped({ from, volumes }: VolumeOperation, isReady: boolean): Promise<boolean> {
+  async #areStopped({ from, volumes }: VolumeOperation, needsReport: boolean): Promise<boolean> {
     const { store } = this.#context
-    const kinds = isReady ? [keyspace.placements, keyspace.leavingUnits] : [keyspace.placements]
+    const kinds = needsReport ? [keyspace.placements, keyspace.leavingUnits] : [keyspace.placements]
     for (const kind of kinds) {
       for (const { value } of await listRecords<{ unit: string }>(store, kind, 'local', {
         under: [from],
@@ -282,7 +287,6 @@ export class VolumeController {
       if (failed !== undefined && isInBackoff(failed.value, situation.nowMs)) continue
       if (
         request.kind === 'move' &&
-        situation.machine(record.machine)?.drain !== undefined &&
         moving.filter((id) => id === record.machine).length >= movesPerMachineMax
       )
         continue
@@ -363,12 +367,13 @@ export class VolumeController {
     const { unfenced: _unfenced, fencedAfterMs: _fencedAfterMs, ...rest } = set
     const fencedAfterMs = fencedAfterMsOf(situation.bundle)
     const user = situation.bundle.users.find((each) => !each.isTransient && isUnfenced(each))
+    const unfenced = user?.name ?? (await this.#formerWriterOf(set, situation))
     const next = await this.#withStandbys(
       {
         ...rest,
         policy,
         images: imagesOf(situation.bundle),
-        ...(user && { unfenced: user.name }),
+        ...(unfenced !== undefined && { unfenced }),
         ...(fencedAfterMs > 0 && { fencedAfterMs }),
       },
       situation,
@@ -376,6 +381,18 @@ export class VolumeController {
     )
     if (!sameJson(next, set))
       await this.#commit({ compare, then: [keyspace.volumeSets.put(next, set.id)] })
+  }
+
+  /** A unit whose new file only reads the volumes may write until its old container is gone. */
+  async #formerWriterOf(
+    { unfenced, owner }: VolumeSet,
+    { bundle }: Situation,
+  ): Promise<string | undefined> {
+    const user = bundle.users.find(({ name }) => name === unfenced)
+    if (user?.onlyReadsVolumes !== true) return undefined
+    const state = await readLocalRecord(this.#context.store, keyspace.states, owner, user.name)
+    const hash = this.#cluster.units.get(user.name)?.value.hash ?? ''
+    return state === undefined || hasReplacedOldFile(state.value, hash) ? undefined : unfenced
   }
 
   async #withStandbys(

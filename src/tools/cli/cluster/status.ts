@@ -85,7 +85,7 @@ async function readWhatIfRows(node: NodeClient, { stale, leader }: Report): Prom
   const age = `as of ${durationText(ageMs)} ago`
   const text =
     critical.length === 0
-      ? `survives the loss of any one machine, ${age}`
+      ? `survives the loss of any one machine, ${age}; images and files are not checked`
       : `does not survive the loss of ${listNames(critical, ' or ')}, ${age}; see jangada machine what-if`
   return [['what if', text]]
 }

@@ -53,5 +53,5 @@ t.test('a failover that would be refused is an alert while the owner lives', asy
   for (const name of ['guest', 'single']) await destroyUnit(cluster, `${name}.service`)
   await cluster.runFor(120_000)
   t.equal((await eventMessages(cluster, 'alert.resolved')).length, 1)
-  t.match(await status(), /^what if +survives the loss of any one machine, as of \ds ago$/m)
+  t.match(await status(), /^what if +survives the loss of any one machine, as of \ds ago; images/m)
 })
