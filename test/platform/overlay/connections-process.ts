@@ -35,8 +35,10 @@ const calls = {
     return String(await once(sockets.get(name)!, 'data'))
   },
   write: (name: string, text: string) => void sockets.get(name)!.write(text),
-  state: (name: string) =>
-    (sockets.get(name)!.errored as NodeJS.ErrnoException | null)?.code ?? 'open',
+  state: (name: string) => {
+    const error: NodeJS.ErrnoException | null = sockets.get(name)!.errored
+    return error?.code ?? 'open'
+  },
   /** Keeps sending from one port. */
   async sendDatagrams(address: string, port: number) {
     const socket = createSocket('udp4')
