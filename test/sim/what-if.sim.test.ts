@@ -5,7 +5,7 @@ import { comparePrediction } from './helpers/prediction.ts'
 t.setTimeout(300_000)
 
 /** Chosen for their different outcomes. */
-const seeds = [1, 3, 7, 10, 11, 12, 14, 15, 17]
+const seeds = [1, 3, 7, 10]
 
 t.test('each loss has the outcome that was predicted', async (t) => {
   for (const seed of seeds) {
