@@ -590,13 +590,18 @@ await t.test('the text of the engine shows whose fault a failed start is', async
     place(unit, command)
     await untilState(unit, 'failed/failed')
     const { run, message } = stateOf(unit)!
-    t.comment(message)
     unplace(unit)
-    return run.state === 'failed-to-start' ? run.fault : run.state
+    // A mount must not hide the directory of a container that is being removed.
+    await untilState(unit, '')
+    return { fault: run.state === 'failed-to-start' ? run.fault : run.state, message }
   }
-  t.equal(await faultOfStart('no-command.service', 'busybox:jangada /missing'), 'file')
+  t.has(await faultOfStart('no-command.service', 'busybox:jangada /missing'), { fault: 'file' })
   const nested = '-v /usr/share:/a:ro -v /etc:/a/missing busybox:jangada true'
-  t.equal(await faultOfStart('nested.service', nested), 'unknown', 'the file made this read-only')
+  t.has(
+    await faultOfStart('nested.service', nested),
+    { fault: 'unknown' },
+    'the file made this read-only',
+  )
   const root = await rack.sh('n1', ['docker', 'info', '--format', '{{.DockerRootDir}}'])
   const directory = `${root.trim()}/containers`
   for (const [unit, options] of Object.entries({
@@ -604,8 +609,8 @@ await t.test('the text of the engine shows whose fault a failed start is', async
     'full.service': 'nr_inodes=1',
   })) {
     await rack.sh('n1', ['mount', '-t', 'tmpfs', '-o', options, 'none', directory])
-    const fault = await faultOfStart(unit, 'busybox:jangada true')
+    const { fault, message } = await faultOfStart(unit, 'busybox:jangada true')
     await rack.sh('n1', ['umount', directory])
-    t.equal(fault, 'machine', unit)
+    t.equal(fault, 'machine', `${unit}: ${message}`)
   }
 })
