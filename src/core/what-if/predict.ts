@@ -194,8 +194,11 @@ function* addDependents(
   if (causes.size === 0) return
   const dependents = new Map<string, ServiceFacts[]>()
   yield* forEachYielding(services, (service) => {
-    for (const name of service.dependencies)
-      if (dependents.get(name)?.push(service) === undefined) dependents.set(name, [service])
+    for (const name of service.dependencies) {
+      const known = dependents.get(name) ?? []
+      known.push(service)
+      dependents.set(name, known)
+    }
   })
   // The loop also visits the services that it adds.
   yield* forEachYielding(causes, ([dependency, lacks]) => {

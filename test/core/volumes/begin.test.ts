@@ -133,6 +133,13 @@ t.test('volumes leave a pool that cannot be written, and none fails over into on
   t.throws(() => begin(failover, { machines }), /no complete copy/)
 })
 
+t.test('a writer that may outlive the loss of its machine must report its stop', async (t) => {
+  const machines = { [a]: readOnlyPool(40_000) }
+  t.ok(begin(failover, { machines, bundle: unfenced }).needsStopReport)
+  t.notOk(begin(failover, { machines }).needsStopReport, 'fencing stops it')
+  t.ok(begin(move, { machines: { [a]: flapping(40_000) }, sets: [set(failsOver)] }).needsStopReport)
+})
+
 t.test('the time in which the pool was read-only is no loss', async (t) => {
   const lossMs = (owner: object) =>
     bundleLoss(situation({ machines: { [a]: owner } }), `1-1-${nowMs - 150_000}`).lossMs
