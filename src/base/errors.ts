@@ -87,6 +87,8 @@ export const errorCodes = {
    * `jangada cluster upgrade back`, unless a rollback has stopped.
    */
   JGD_UPGRADE_FAILED: entry(200, 'correct the cause, then `jangada cluster upgrade resume`', 0),
+  /** An alarm: a rolling reboot has stopped at a machine; the message has the reason. */
+  JGD_REBOOT_FAILED: entry(200, 'correct the cause, then `jangada machine reboot --resume`', 0),
   /** This node is stopping. */
   JGD_SHUTTING_DOWN: entry(503, 'ask another node'),
   // disk

@@ -243,7 +243,7 @@ export class RunningNode {
       }),
       agentPorts: this.#agentPorts(key.keyHash),
       program: this.#program,
-      system: this.#image && { storeBootSlot: this.#storeBootSlot, reboot: rebootMachine },
+      system: { storeBootSlot: this.#storeBootSlot, reboot: rebootMachine },
       inspect: () => inspectMachine({ ...config, freePorts: [] }),
       nameServer: systemNameServer(namesFile, config.stateDirectory, this.#log),
       boot: this.#bootPorts(),

@@ -64,7 +64,7 @@ export interface NodePorts extends CorePorts {
   readonly renderMetrics: NodeMetricsOptions['render']
   /** Undefined if the node runs from a checkout. */
   readonly program: ProgramManager | undefined
-  /** Undefined unless the machine runs the system image. */
+  /** Undefined if the node cannot reboot its machine. */
   readonly system: MachineRebootOptions['system'] | undefined
   readonly inspect: () => Promise<Inspection>
   readonly nameServer: NameServer

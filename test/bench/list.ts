@@ -293,6 +293,15 @@ const volumes = defineBenchmark({
   },
 })
 
+const reboot = defineBenchmark({
+  sizes: { runs: { full: 3, smoke: 1 } },
+  paths: { baseline: 'BINARY' },
+  async run(options, progress) {
+    const { benchReboot } = await import('./volumes/reboot.ts')
+    return resultFromFigures(await benchReboot(options, progress))
+  },
+})
+
 const boot = defineBenchmark({
   sizes: { runs, stormMachines: { full: 600, smoke: 50 }, tftpClients: { full: 10, smoke: 1 } },
   choices: { only: ['dhcp', 'files'] },
@@ -368,6 +377,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     networks,
     jobs,
     volumes,
+    reboot,
     dashboard,
     boot,
     'power-on': powerOn,

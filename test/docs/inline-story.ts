@@ -11,7 +11,7 @@ import type { Story } from './story.ts'
  * `situation-stories.ts` tests them.
  */
 const needsSpecialMachineState = new RegExp(
-  '^dist/|^jangada-rack |wal\\.aside|^jangada (init|daemon|join|machine (leave|rm|accept-hardware|admit|power)|' +
+  '^dist/|^jangada-rack |wal\\.aside|^jangada (init|daemon|join|machine (leave|rm|accept-hardware|admit|power|reboot)|' +
     'cluster (recover|upgrade|snapshot restore)|boot image (build|import)|volume forget)\\b',
 )
 

@@ -72,6 +72,23 @@ const firstMachine: Story = {
     jangada token add --voter --uses 9 | grep -om1 '${joinTokenPattern}' >token`,
 }
 
+/** A host of a rack would stay off. So a unit that must not stop holds up the reboot of the only machine. */
+const reboot: Story = {
+  page,
+  commands: findDocumentedCommands(
+    'jangada machine reboot --all',
+    'jangada machine reboot --resume',
+    'jangada machine reboot --cancel',
+    'jangada machine reboot',
+  ),
+  prepare: `printf '%s\\n' '[Service]' 'ExecStart=/usr/bin/docker run --init busybox:jangada sleep 1d' \\
+    '[X-Fleet]' MinAvailable=1 >needed.service
+    jangada start ./needed.service`,
+  replace: { '--all': '--all --no-block', '--resume': '--resume --no-block' },
+  steps: { 'jangada machine reboot --cancel': { prints: /was cancelled/ } },
+  cleanUp: 'jangada destroy needed',
+}
+
 /** A script that joins a host to the cluster as a new machine. */
 const join = `systemctl stop jangada || true; ${wipeStateDirectory}; ${install}; systemctl daemon-reload
   jangada join 10.77.0.1 --token-file token

@@ -155,7 +155,7 @@ export class SimulatedMachine {
   networkJoin: NetworkJoin | undefined
   /** The installed binary. Set only in upgrade tests. */
   program: SimulatedProgram | undefined
-  /** The installed system image. Set only in tests of image upgrades. */
+  /** The installed system image. Set only in tests of image upgrades and reboots. */
   system: SimulatedSystem | undefined
   /** Whether to record the metrics history after the next start. Only metrics tests need it. */
   recordsMetrics = false

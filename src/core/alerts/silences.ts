@@ -78,7 +78,7 @@ function silenceOfDrain(
     if (stored.drain.isLost === state.isLost) return stored
     if (!state.isLost) return { ...stored, drain: state }
   }
-  const reason = `${name} is drained${drain.byUpgrade ? ' for an upgrade' : ''}`
+  const reason = `${name} is drained${drain.byUpgrade ? ' for a reboot' : ''}`
   const leftMs = drain.byUpgrade ? upgradeSilenceMs : drainSilenceMs
   return { v: 1, id, machine: { id, name }, reason, createdMs: wallMs, leftMs, drain: state }
 }

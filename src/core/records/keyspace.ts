@@ -61,7 +61,7 @@ import {
   networkMemberSchema,
   overlaySubnetSchema,
 } from './schemas/overlay.ts'
-import { storedBinariesSchema, upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
+import { rebootSchema, storedBinariesSchema, upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
 import { revisionSchema, serviceSchema, serviceStatusSchema } from './schemas/service.ts'
 import { volumeOperationSchema, volumeSetSchema, volumeStoreSchema } from './schemas/volume.ts'
 
@@ -232,6 +232,7 @@ export const upgrades = defineRecords<typeof upgradeSchema, [name: 'current']>(
   'upgrade',
   upgradeSchema,
 )
+export const reboots = defineRecords<typeof rebootSchema, [name: 'current']>('reboot', rebootSchema)
 export const upgradedMachines = defineRecords<typeof upgradedSchema, [machineId: string]>(
   'upgraded',
   upgradedSchema,

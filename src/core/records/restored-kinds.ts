@@ -60,6 +60,7 @@ export const restoredKinds: Readonly<
     k.backends,
     k.descriptions,
     k.upgrades,
+    k.reboots,
     k.labels,
     k.votingPreferences,
     k.bindingsByMachine,

@@ -35,7 +35,7 @@ type BootingMachine = Pick<
  */
 export function findBootObstacle(
   { id, startsFromDisk }: { readonly id: string; readonly startsFromDisk: boolean },
-  { files }: ImageManifest,
+  { files }: Pick<ImageManifest, 'files'>,
   machines: readonly BootingMachine[],
   bootFiles: readonly BootFilesRecord[],
 ): string | undefined {

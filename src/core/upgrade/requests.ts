@@ -143,6 +143,14 @@ function findReplacingMachine({ image, state, machine, absent, missedBinary }: U
   return state === 'done' && !absent.includes(machine) ? undefined : machine
 }
 
+/** Whether the upgrade is not complete, or is catching up with a machine that was absent. */
+export function isUnderWay(upgrade: UpgradeRecord, absentNow: readonly string[]): boolean {
+  const { state, machine, absent, missedBinary } = upgrade
+  if (state !== 'done' || findReboot(upgrade) !== undefined) return true
+  const late = missedBinary?.machine ?? absent.find((id) => id === machine)
+  return late !== undefined && !absentNow.includes(late)
+}
+
 /**
  * The progress fields for an upgrade whose target changes. A machine that is restarting or rebooting keeps its turn.
  * `image`: the name of the system image that is the new target; undefined for a binary.

@@ -224,6 +224,13 @@ const needingPool = (candidates: readonly Candidate[], { machine }: Machines): C
       : each,
   )
 
+/** While the machines reboot in turn, the standby that has come back last will not have to pass the volumes on. */
+function rebootedFirst(holders: Candidate[], { records, machine }: Situation): Candidate[] {
+  if (machine(records[0]?.machine ?? '')?.drain?.byUpgrade !== true) return holders
+  const backMs = (each: Candidate): number => machine(each.machine)?.statusSinceMs ?? 0
+  return holders.toSorted((a, b) => backMs(b) - backMs(a))
+}
+
 function chooseTarget(
   request: OperationRequest,
   situation: Situation,
@@ -243,7 +250,7 @@ function chooseTarget(
   const steady = holders.filter(
     ({ machine }) => !conditionOf(situation.machine(machine), 'Flapping'),
   )
-  const ranked = request.kind === 'failover' ? holders : [...joining, ...steady, ...candidates]
+  const ranked = request.kind === 'failover' ? holders : [...joining, ...rebootedFirst(steady, situation), ...candidates]
   const options = ranked.filter(
     ({ machine }) => machine !== owner && machine === (named ?? machine),
   )

@@ -92,3 +92,20 @@ export function volumeFactsOf(records: {
   }
 }
 export type VolumeFacts = ReturnType<typeof volumeFactsOf>
+
+/** A set whose copy on this standby has not caught up since the machine came back. */
+export function findLaggingSet(
+  sets: readonly VolumeSet[],
+  standby: string,
+  machines: Omit<Machines, 'domainOf'>,
+): VolumeSet | undefined {
+  const backMs = machines.machine(standby)?.statusSinceMs ?? 0
+  return sets.find((set) => {
+    if (!set.standbys.includes(standby) || machines.machine(set.owner)?.status !== 'ready')
+      return false
+    const [copy] = copiesOf({ ...set, standbys: [standby] }, machines)
+    const { takenMs = 0, ageMs = Infinity, error } = copy ?? {}
+    const limitMs = takenMs < backMs ? set.policy.intervalMs : copyAgeMsMax(set.policy)
+    return error !== undefined || ageMs > limitMs
+  })
+}

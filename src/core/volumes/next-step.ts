@@ -71,6 +71,10 @@ export const isCommitted = ({ kind, phase }: VolumeOperation): boolean =>
 export const losesData = ({ kind }: VolumeOperation): boolean =>
   kind === 'failover' || kind === 'import'
 
+/** Whether the stop of the units is still being counted. It ends when they are healthy again. */
+export const awaitsHealth = (operation: VolumeOperation): boolean =>
+  isCommitted(operation) && !losesData(operation) && operation.healthyMs === undefined
+
 /** Undefined while the operation waits. */
 export function nextStep(operation: VolumeOperation, facts: OperationFacts): Step | undefined {
   const { phase, kind, isCancelled, isRead, backupTask } = operation

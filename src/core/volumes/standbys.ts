@@ -4,6 +4,7 @@ import { conditionOf } from '../../base/machines/status.ts'
 import type { PoolFault, VolumeLoss } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
+import { rebootMsMax } from '../upgrade/turn.ts'
 import { newestFirst, parseSnapshotId } from './snapshots.ts'
 
 export interface Machines {
@@ -92,7 +93,7 @@ export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
       return false
     if (isUnreliable(id, machines)) return false
     const lostForMs = machine.status === 'lost' ? machines.nowMs - machine.statusSinceMs : 0
-    return lostForMs < replaceStandbyAfterMs
+    return lostForMs < (machine.drain?.byUpgrade ? rebootMsMax : replaceStandbyAfterMs)
   })
 }
 

@@ -5,6 +5,7 @@ import { autoscalerRoutes } from './autoscalers/autoscalers.ts'
 import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
+import { rebootRoutes } from './cluster/reboot.ts'
 import { drainRoutes } from './machines/drain.ts'
 import { whatIfRoutes } from './machines/what-if.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
@@ -101,6 +102,7 @@ const mainRoutes = [
   bmcRoutes,
   machineBmcRoutes,
   drainRoutes,
+  rebootRoutes,
   leaveRoutes,
   whatIfRoutes,
   rebalanceRoutes,

@@ -4,7 +4,7 @@
  */
 import * as Type from 'typebox'
 import { architectures } from '../../base/machines/architecture.ts'
-import { upgradeSchema } from '../../core/records/schemas/upgrade.ts'
+import { rebootSchema, upgradeSchema } from '../../core/records/schemas/upgrade.ts'
 import { auditEntrySchema } from '../audit/audit-entry.ts'
 import { enrolResponseSchema } from '../enrol/messages.ts'
 import {
@@ -299,6 +299,28 @@ export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progres
   machines: list(upgradeMachineSchema, 'In the order in which they are upgraded.'),
 })
 export type UpgradeResponse = Shape<typeof upgradeResponseSchema>
+
+export const rebootResponseSchema = namedSchema('RebootResponse', 'The progress of a reboot.', {
+  reboot: nullable(
+    Type.Object(
+      fieldsOf(rebootSchema, {
+        state: '`failed`: no more machines reboot until an operator resumes the reboot.',
+        isCancelled: 'No further machine begins its turn.',
+        reason: 'Why the reboot waits or has failed; empty while it makes progress.',
+      }),
+    ),
+    { description: 'The last rolling reboot; null if there was none.' },
+  ),
+  machines: list(
+    Type.Object({
+      ...machine,
+      state: oneOf(['waiting', 'draining', 'rebooting', 'rebooted', 'skipped']),
+      skipReason: Type.Optional(string('Why the machine is not rebooted.')),
+    }),
+    'The machines that were requested.',
+  ),
+})
+export type RebootResponse = Shape<typeof rebootResponseSchema>
 
 export const imagePlanResponseSchema = namedSchema(
   'ImagePlanResponse',

@@ -1,6 +1,6 @@
 /** Finds the units that must leave a machine before an upgrade reboots it, and the units that cannot move. */
 import { architectures } from '../../base/machines/architecture.ts'
-import { isActive } from '../../base/units/run.ts'
+import { isActive, isActiveAndHealthy } from '../../base/units/run.ts'
 import { Availability } from '../../core/placement/availability.ts'
 import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
 import { schedulerStateYielding } from '../../core/placement/scheduler-state.ts'
@@ -112,6 +112,40 @@ export async function findUnmovableUnits(
   }
   return found
 }
+
+/** The units that are healthy on the machine, and are meant to keep running. */
+export const healthyUnitsOn = (records: ClusterRecords, machine: string): string[] =>
+  records.placements.flatMap(({ value }) =>
+    value.machine === machine && isLasting(records.units.get(value.unit)) && isHealthy(records, value)
+      ? value.unit
+      : [],
+  )
+
+/** One of `units` that should run, and is not healthy. A global unit counts on `machine`, and any other wherever it is. */
+export function findUnhealthyUnit(
+  records: ClusterRecords,
+  units: readonly string[],
+  machine: string,
+): string | undefined {
+  const placements = Map.groupBy(records.placements, ({ value }) => value.unit)
+  return units.find((name) => {
+    const unit = records.units.get(name)
+    if (!isLasting(unit)) return false
+    if (unitFileOf(unit).isGlobal) return !isHealthy(records, { machine, unit: name })
+    return !placements.get(name)?.some(({ value }) => isHealthy(records, value))
+  })
+}
+
+function isHealthy(
+  { states }: ClusterRecords,
+  { machine, unit }: { readonly machine: string; readonly unit: string },
+): boolean {
+  const state = states.get(`${machine}/${unit}`)
+  return state !== undefined && isActiveAndHealthy(state)
+}
+
+const isLasting = (unit: UnitRecord | undefined): unit is UnitRecord =>
+  unit?.desired === 'launched' && unit.ended === undefined && !isJobInstance(unit)
 
 const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
   unit !== undefined && unit.ended === undefined && !unitFileOf(unit).isGlobal

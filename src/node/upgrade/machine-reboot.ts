@@ -1,10 +1,11 @@
 /**
- * The machine's side of a system image upgrade: it stores the image in a boot slot, stops its units, and reboots. Each
+ * The machine's side of a turn: it stores the new system image, if any, in a boot slot, stops its units, and reboots. Each
  * request carries the boot id that it applies to, so a late or repeated request cannot cause a second reboot.
  */
-import { type ImageIdentity, matchesImage } from '../../base/machines/image-manifest.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
+import type { ImageIdentity } from '../../base/machines/image-manifest.ts'
 import { isActive } from '../../base/units/run.ts'
-import type { MachineReport } from '../../core/upgrade/image-turn.ts'
+import type { MachineReport } from '../../core/upgrade/turn.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { RunningSystem } from '../../ports/host/running-system.ts'
@@ -30,7 +31,7 @@ export interface MachineRebootOptions {
 
 /** The work for one attempt of an upgrade. */
 interface Work extends Pick<ImageRequest, 'attempt'> {
-  readonly image: ImageIdentity
+  readonly image: ImageIdentity | undefined
   state: MachineReport['state']
   reason: string
 }
@@ -67,8 +68,8 @@ export class MachineReboot {
   }
 
   #workFor({ rootImage, imageId, attempt }: ImageRequest): Work {
-    const image = { rootImage, imageId }
-    if (this.#work?.attempt === attempt && matchesImage(this.#work.image, image)) return this.#work
+    const image = rootImage && imageId ? { rootImage, imageId } : undefined
+    if (this.#work?.attempt === attempt && sameJson(this.#work.image, image)) return this.#work
     this.#work = { image, attempt, state: 'working', reason: '' }
     void this.#prepare(this.#work)
     return this.#work
@@ -77,7 +78,7 @@ export class MachineReboot {
   async #prepare(work: Work): Promise<void> {
     const { system, clock, signal } = this.#options
     try {
-      while (!(await system.storeBootSlot(work.image))) {
+      while (work.image !== undefined && !(await system.storeBootSlot(work.image))) {
         await sleep(clock, imageRetryMs, signal)
         if (signal.aborted || this.#work !== work) return
       }
@@ -93,9 +94,7 @@ export class MachineReboot {
     // The node is still starting. The leader will repeat its request.
     if (agent === undefined) return
     this.#isRebooting = true
-    log.info('this machine reboots for an upgrade of its system image', {
-      rootImage: work.image.rootImage,
-    })
+    log.info('this machine reboots at the request of the leader', { ...work.image })
     try {
       await stopUnitsAndShutDown(this.#options, agent, () => system.reboot())
     } catch (error) {

@@ -28,10 +28,10 @@ const upgradeResponseSchema = Type.Object({
 export type UpgradeResponse = Type.Static<typeof upgradeResponseSchema>
 
 const imageRequestSchema = Type.Object({
-  /** The digest of the new root image. */
-  rootImage: digest,
+  /** The digest of the new root image. Absent, like `imageId`, for a reboot without a new image. */
+  rootImage: Type.Optional(digest),
   /** The id of the new image. */
-  imageId: Type.String({ pattern: '^[0-9a-f]{32}$' }),
+  imageId: Type.Optional(Type.String({ pattern: '^[0-9a-f]{32}$' })),
   /** As in the upgrade's record. */
   attempt: Type.Integer({ minimum: 0 }),
   /** The machine prepares or reboots only while it has this boot id. Otherwise it only reports its state. */
@@ -55,7 +55,7 @@ export const upgradeBinaryCall = defineCall({
   timeoutMs: callTimeoutMs,
 })
 
-/** The same for a system image. The response is a `MachineReport`. */
+/** The same for a system image or a reboot. The response is a `MachineReport`. */
 export const upgradeImageCall = defineCall({
   name: 'upgrade.image',
   callers: 'trusted',

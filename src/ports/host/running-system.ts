@@ -1,6 +1,6 @@
 import type { ImageIdentity } from '../../base/machines/image-manifest.ts'
 
-/** The operating system of a netbooted machine. Used to upgrade its system image. */
+/** The operating system of a machine. Used to reboot it, and to upgrade its system image. */
 export interface RunningSystem {
   /**
    * Makes the machine boot this system image from its disk. Resolves to false while the machine does not have the image

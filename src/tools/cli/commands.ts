@@ -27,6 +27,7 @@ import { kv } from './kv/kv.ts'
 import { admit } from './machines/admit.ts'
 import { boots } from './machines/boots.ts'
 import { connect } from './machines/connect.ts'
+import { reboot } from './upgrade/reboot.ts'
 import { drain, undrain } from './machines/drain.ts'
 import { whatIf } from './machines/what-if.ts'
 import { leave, rm } from './machines/leave.ts'
@@ -93,6 +94,7 @@ const machine = defineGroup('machine', 'List, admit, drain and remove machines',
   admit,
   drain,
   undrain,
+  reboot,
   rm,
   power,
   leave,

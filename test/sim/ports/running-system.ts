@@ -19,6 +19,8 @@ export class SimulatedSystem implements RunningSystem {
   bootSlot: ImageIdentity
   /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
   hasDisk = true
+  /** If true, the machine reports no system image, like one with Debian on its disk. */
+  isInstalled = false
   /** The number of requests to reboot. */
   reboots = 0
   /** If true, the machine does not come back from a reboot. */

@@ -199,7 +199,7 @@ export const machineSchema = Type.Object({
       jobsDeadlineMs: Type.Optional(timeMs),
       /** Which volumes move to other machines. If absent, only those that have a standby copy. */
       volumes: Type.Optional(Type.Enum(['all', 'none'])),
-      /** An upgrade began the drain, and will end it. If an operator drains the machine, this flag is removed. */
+      /** An upgrade or a rolling reboot began the drain, and will end it. If an operator drains the machine, this flag is removed. */
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),
   ),

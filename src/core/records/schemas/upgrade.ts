@@ -39,7 +39,7 @@ export type Release = Type.Static<typeof releaseSchema>
 /** The maximum number of units that an upgrade waits for after rebooting a machine. */
 export const awaitedUnitsMax = 256
 
-/** The progress of the machine that is being upgraded to a new system image (`core/upgrade/image-turn.ts`). */
+/** The progress of the machine whose turn it is to reboot (`core/upgrade/turn.ts`). */
 const turnSchema = Type.Union([
   /** The machine prepares its disk, and its units move away. */
   Type.Object({ stage: Type.Literal('drain') }),
@@ -56,9 +56,9 @@ const turnSchema = Type.Union([
     hasNewTarget: Type.Optional(Type.Literal(true)),
   }),
 ])
-export type ImageTurn = Type.Static<typeof turnSchema>
+export type Turn = Type.Static<typeof turnSchema>
 
-const absentSchema = Type.Array(hexId, { maxItems: 4096 })
+const machineIds = Type.Array(hexId, { maxItems: 4096 })
 
 /**
  * Tracks the machines that missed a completed upgrade of the binary (`core/upgrade/missed-binary.ts`). The fields are
@@ -70,7 +70,7 @@ const missedBinarySchema = Type.Object({
   attempt: count,
   source: hexId,
   /** The machines that still need the binary. Never empty. */
-  absent: absentSchema,
+  absent: machineIds,
   /** The machine that is replacing its binary now. Always one of the machines in `absent`. */
   machine: Type.Optional(hexId),
 })
@@ -104,7 +104,7 @@ export const upgradeSchema = Type.Object({
   /** Incremented when an operator continues the upgrade. A failed machine retries only when it sees a higher number. */
   attempt: count,
   /** Machines that were lost when an operator last continued the upgrade. They get the release when they come back. */
-  absent: absentSchema,
+  absent: machineIds,
   /** Set only for image upgrades, while some machines still lack the binary from the last binary upgrade. */
   missedBinary: Type.Optional(missedBinarySchema),
   /** The machine to which the operator uploaded the release. */
@@ -131,3 +131,30 @@ export const upgradedSchema = Type.Object({
   atMs: timeMs,
 })
 export type UpgradedRecord = Type.Static<typeof upgradedSchema>
+
+/**
+ * `/jangada/reboot/current`: the most recent rolling reboot (`core/upgrade/reboot.ts`). It has a record of its own, so
+ * that the last upgrade can still be rolled back.
+ */
+export const rebootSchema = Type.Object({
+  v: version,
+  state: Type.Enum(['running', 'failed', 'done']),
+  /** No further turn begins. The state is `done` when the leader has ended its drain. */
+  isCancelled: Type.Optional(Type.Literal(true)),
+  /** Why the reboot waits or has failed; empty while it makes progress. */
+  reason: text,
+  /** Each requested machine is in one of these three lists. It is waiting until its turn is complete. */
+  waiting: machineIds,
+  rebooted: machineIds,
+  skipped: Type.Array(Type.Object({ id: hexId, reason: text }), { maxItems: 4096 }),
+  /** The machine whose turn it is. It stays after `turn`, until its units and copies are healthy. */
+  machine: Type.Optional(hexId),
+  turn: Type.Optional(turnSchema),
+  /** The units that were healthy on `machine` when its turn began. */
+  units: Type.Array(text, { maxItems: awaitedUnitsMax }),
+  /** Rises with each request of an operator, also from one reboot to the next. */
+  attempt: count,
+  /** The machines that were lost at that request. The reboot does not wait for them. */
+  absent: machineIds,
+})
+export type RebootRecord = Type.Static<typeof rebootSchema>

@@ -121,6 +121,8 @@ export const volumeOperationSchema = Type.Object({
   /** When the units were told to stop, and when they were allowed to start again. */
   stoppedMs: Type.Optional(timeMs),
   resumedMs: Type.Optional(timeMs),
+  /** When the leader saw them healthy again. Only for `move` and `pool`. */
+  healthyMs: Type.Optional(timeMs),
   /** Only for a failover. See `VolumeLoss`. */
   loss: Type.Optional(
     Type.Object({

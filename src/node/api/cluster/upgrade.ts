@@ -17,6 +17,7 @@ import {
   clusterSettings,
   machines,
   members,
+  reboots,
   storedBinaries,
   systemImages,
   upgradedMachines,
@@ -39,6 +40,7 @@ import {
   versionName,
 } from '../../../core/upgrade/image-versions.ts'
 import { sortForUpgrade, type UpgradeTarget } from '../../../core/upgrade/next-step.ts'
+import { requireNoReboot } from '../../../core/upgrade/reboot.ts'
 import {
   acceptUpgrade,
   describeTarget,
@@ -274,6 +276,7 @@ async function requireUpgradableImage(
       'use at most 55 lower-case letters, digits, dots and hyphens',
     )
   }
+  requireNoReboot((await readRecord(store, reboots, 'current'))?.value)
   requireMayStart((await readRecord(store, upgrades, 'current'))?.value, image)
   const { current } = (await readImageVersions(store, image)).manifests
   if (current !== undefined) return current
@@ -356,6 +359,7 @@ async function uploadAndStart(
   const dryRun = async (to: Release) => decide(current, await readConditions(context), to)
   // `dryRun` throws if the upgrade cannot start, so the request is refused before the binary is uploaded.
   await dryRun(running)
+  requireNoReboot((await readRecord(store, reboots, 'current'))?.value)
   const binaries = await receiveBinaries(program, () => requireBootFiles(context), chunks, files)
   const present = await readPresentMachines(context)
   const isUpgrade = machinesWithBinary(binaries, present).length > 0
@@ -405,6 +409,8 @@ async function changeUpgrade(
   await commitAndAwaitApplied(store, async () => {
     const stored = await readRecord(store, upgrades, 'current')
     const value = decide(stored?.value, await readConditions(context))
+    const reboot = await readRecord(store, reboots, 'current')
+    if (value.state === 'running') requireNoReboot(reboot?.value)
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
     const hasNewTarget = !isSameRelease(value.to, stored?.value.to)
@@ -419,7 +425,7 @@ async function changeUpgrade(
     const renames = versions?.rename(renamesForRollback(value, versions.manifests))
     return {
       value,
-      compare: [unchanged(upgrades.key('current'), stored), ...(renames?.compare ?? [])],
+      compare: [unchanged(upgrades.key('current'), stored), unchanged(reboots.key('current'), reboot), ...(renames?.compare ?? [])],
       then: [
         ...(renames?.operations ?? []),
         upgrades.put(value, 'current'),

@@ -136,3 +136,21 @@ export async function findUnitVolume(
   }
   return undefined
 }
+
+/** Why a rolling reboot leaves this machine to an operator. */
+export async function whyRebootIsUnsafe(
+  store: RecordReader,
+  machine: MachineRecord,
+): Promise<string | undefined> {
+  const { id, durable, hasSystemd } = machine
+  if (hasSystemd !== true) return 'it does not run systemd'
+  if (durable) return undefined
+  const admission = await readLocalRecord(store, admissions, id)
+  const settings = await readLocalRecord(store, clusterSettings, 'cluster')
+  const policy = settings?.value.admission ?? 'sticky'
+  const [recorded] = await listRecords(store, volumes, 'local', { under: [id] })
+  return whyNotRebooted(machine, {
+    needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
+    volume: recorded?.value.name ?? (await findUnitVolume(store, id)),
+  })
+}

@@ -1,6 +1,8 @@
 /**
  * Drives the upgrade that an operator has started: one machine at a time gets the new `jangada` binary
  * or system image (`core/upgrade`). Everything that the next leader needs is in the upgrade record.
+ *
+ * The same loop drives a rolling reboot, so a reboot and an upgrade never act at the same time.
  */
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -14,11 +16,11 @@ import type {
   UpgradedRecord,
   UpgradeRecord,
 } from '../../../core/records/schemas/upgrade.ts'
-import { machines, members, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
+import { machines, members, reboots, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { binaryFor } from '../../../core/upgrade/binaries.ts'
-import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
+import { silentMsMax } from '../../../core/upgrade/turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
 import { filterAbsentMachines, nextMissedBinaryStep } from '../../../core/upgrade/missed-binary.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
@@ -35,15 +37,15 @@ import type { UpgradeResponse, UpgradeRequest } from '../../upgrade/messages.ts'
 import { followViews } from '../context.ts'
 import { Runner } from '../runner.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
-import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
+import { TurnSteps, type TurnStepsOptions, type Writes } from './turn-steps.ts'
+import { ObstacleTimer } from './obstacle-timer.ts'
+import { RollingReboot } from './reboot.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 const checkEveryMs = 250
 /** The pause between two checks when no upgrade is in progress, or when the upgrade is blocked. */
 const idleCheckEveryMs = 1000
-/** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
-const reportObstacleAfterMs = 10 * 60_000
 /**
  * The maximum number of machines that are offered as download sources for the binary: enough for all members. The
  * upgrading machine tries them in turn.
@@ -62,33 +64,16 @@ interface Views {
   readonly upgraded: RecordView<UpgradedRecord, [string]>
 }
 
-export interface UpgradeControllerOptions extends ImageStepsOptions {
+export interface UpgradeControllerOptions extends TurnStepsOptions {
   readonly quorum: () => QuorumReport
   /** Tells a machine to download and install the new binary. Rejects when the machine does not answer. */
   readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeResponse>
 }
 
-/** Measures how long an upgrade has waited for the same reason. */
-class ObstacleTimer {
-  #obstacle: { readonly why: string; readonly sinceMs: number; isReported: boolean } | undefined
-
-  /** Returns true once, when the wait for this reason has become long enough for an event. */
-  shouldReport(why: string, nowMs: number): boolean {
-    if (this.#obstacle?.why !== why) this.#obstacle = { why, sinceMs: nowMs, isReported: false }
-    const { isReported, sinceMs } = this.#obstacle
-    if (isReported || nowMs - sinceMs < reportObstacleAfterMs) return false
-    this.#obstacle.isReported = true
-    return true
-  }
-
-  reset(): void {
-    this.#obstacle = undefined
-  }
-}
-
 export class UpgradeController {
   readonly #options: UpgradeControllerOptions
-  readonly #imageSteps: ImageSteps
+  readonly #turnSteps: TurnSteps
+  readonly #reboot: RollingReboot
   /** The machine that is being upgraded, and when it last answered this leader. */
   #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When this leader last upgraded a machine. Initially the time of its election. */
@@ -100,7 +85,11 @@ export class UpgradeController {
 
   constructor(options: UpgradeControllerOptions) {
     this.#options = options
-    this.#imageSteps = new ImageSteps(options)
+    this.#turnSteps = new TurnSteps(options)
+    this.#reboot = new RollingReboot(options, this.#turnSteps, async () => ({
+      all: (await this.#readMachines(undefined)) ?? [],
+      records: this.#views?.machines.values ?? [],
+    }))
     this.#upgradedMs = options.leaderTerm.electedMs
   }
 
@@ -109,9 +98,7 @@ export class UpgradeController {
     const runner: Runner = new Runner(context, leaderTerm, {
       retry: { message: 'cannot continue the upgrade yet', afterMs: checkEveryMs },
       pass: async () => {
-        const item = context.store.member.store.get(upgrades.key('current'))
-        const upgrade = item && upgrades.read(item)
-        const isBusy = upgrade !== undefined && (await this.#continue(upgrade))
+        const isBusy = await this.#pass()
         runner.wakeAfter(isBusy ? checkEveryMs : idleCheckEveryMs)
       },
     })
@@ -119,6 +106,19 @@ export class UpgradeController {
   }
 
   /** Resolves to false while there is nothing to do. */
+  async #pass(): Promise<boolean> {
+    const { store } = this.#options.context.store.member
+    const rebootItem = store.get(reboots.key('current'))
+    const reboot = rebootItem && reboots.read(rebootItem)
+    if (reboot !== undefined && reboot.value.state !== 'done') {
+      this.#lastResponse = undefined
+      return reboot.value.state === 'running' && this.#reboot.continue(reboot)
+    }
+    const item = store.get(upgrades.key('current'))
+    const upgrade = item && upgrades.read(item)
+    return upgrade !== undefined && this.#continue(upgrade)
+  }
+
   async #continue(upgrade: Stored<UpgradeRecord>): Promise<boolean> {
     const { state, absent, missedBinary } = upgrade.value
     const isOver = state === 'done' && absent.length === 0 && missedBinary === undefined
@@ -194,7 +194,7 @@ export class UpgradeController {
   }
 
   /** Undefined until the records are read. */
-  async #readMachines(upgrade: UpgradeRecord): Promise<readonly ImageMachine[] | undefined> {
+  async #readMachines(upgrade: UpgradeRecord | undefined): Promise<readonly ImageMachine[] | undefined> {
     const { context, leaderTerm, quorum } = this.#options
     if (this.#views === undefined) {
       this.#views = {
@@ -213,7 +213,7 @@ export class UpgradeController {
       upgraded: upgraded.values,
     }
     const all = toUpgradeMachines(records, upgrade, quorum())
-    if (upgrade.image === undefined) return all
+    if (upgrade?.image === undefined) return all
     return readImageMachines(timeSlicedReader(context), all, records.machines, upgrade)
   }
 
@@ -232,7 +232,7 @@ export class UpgradeController {
       const isRebooting = machine.id === current && turn?.stage === 'reboot'
       const isAbsent = machine.status !== 'ready' && absent.includes(machine.id) && !isRebooting
       if (image !== undefined && !needsNoReboot(machine) && !isAbsent) continue
-      await this.#transact(upgrade, upgrade.value, this.#imageSteps.undrain(stored))
+      await this.#transact(upgrade, upgrade.value, this.#turnSteps.undrain(stored))
       return true
     }
     if (image === undefined) return false
@@ -277,7 +277,7 @@ export class UpgradeController {
       // After the upgrade, an operator may import another image. A returning machine then boots that image.
       if (upgrade.value.state === 'done') {
         const stored = this.#views?.machines.get(id)
-        const writes = stored === undefined ? { operations: [] } : this.#imageSteps.undrain(stored)
+        const writes = stored === undefined ? { operations: [] } : this.#turnSteps.undrain(stored)
         await this.#transact(upgrade, { ...withoutTurn, absent: [] }, writes)
       } else await this.#fail(upgrade, id, 'its image was deleted or replaced')
       return false
@@ -290,11 +290,11 @@ export class UpgradeController {
       all: (await this.#readMachines(upgrade.value)) ?? [],
       records: this.#views?.machines.values ?? [],
     })
-    const outcome = await this.#imageSteps.continueTurn({
-      upgrade,
+    const outcome = await this.#turnSteps.continueTurn({
+      progress: upgrade,
       turn,
       id,
-      targetImage,
+      change: { to: upgrade.value.to, manifest: targetImage },
       readMachines,
     })
     switch (outcome.kind) {

@@ -21,9 +21,10 @@ import {
   type Situation,
   withoutRefused,
 } from '../../../core/volumes/begin.ts'
-import type { Bundle } from '../../../core/volumes/bundles.ts'
+import type { Bundle, VolumeUser } from '../../../core/volumes/bundles.ts'
 import { labelRulesOf } from '../../../core/volumes/label-rules.ts'
 import {
+  awaitsHealth,
   holdsVolumes,
   isCommitted,
   isInBackoff,
@@ -56,7 +57,7 @@ import { type ControllerContext, type LeaderTerm, followViews } from '../context
 import type { GuardedWrites } from '../placement/resource-records.ts'
 import type { SchedulerRecords } from '../placement/scheduler-updater.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
-import { failuresAfter, refusalWrites, stepWrites } from './writes.ts'
+import { failuresAfter, healthyWrites, refusalWrites, stepWrites } from './writes.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
 
@@ -169,10 +170,33 @@ export class VolumeController {
   }
 
   async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {
+    if (await this.#hasStopEnded(stored.value, model))
+      return this.#commit(healthyWrites(this.#context, model, stored))
     const facts = await this.#factsOf(stored, model)
     const step = nextStep(stored.value, facts)
     if (step !== undefined)
       await this.#commit(stepWrites(this.#context, model, stored, step, facts))
+  }
+
+  async #hasStopEnded(operation: VolumeOperation, model: VolumeModel): Promise<boolean> {
+    if (operation.phase !== 'starting' || !awaitsHealth(operation)) return false
+    const { store } = this.#context
+    for (const { name, isTransient } of this.#launchedUsersOf(operation.volumes, model)) {
+      if (isTransient) continue
+      const state = await readLocalRecord(store, keyspace.states, operation.to, name)
+      if (state === undefined || !isActiveAndHealthy(state.value)) return false
+    }
+    return true
+  }
+
+  #launchedUsersOf(volumes: readonly string[], model: VolumeModel): VolumeUser[] {
+    const users = [
+      ...new Set(volumes.flatMap((name) => model.situationOf(name).bundle.users)),
+    ].filter((user) => user.volumes.some((name) => volumes.includes(name)))
+    return users.filter(({ name }) => {
+      const unit = this.#cluster.units.get(name)?.value
+      return unit?.desired === 'launched' && unit.ended === undefined
+    })
   }
 
   async #factsOf(
@@ -183,13 +207,7 @@ export class VolumeController {
     const { machine, report, nowMs } = model.machines
     const records = model.recordsOf(volumes).map(({ value }) => value)
     const situation = model.situationOf(volumes[0] ?? '')
-    const users = [
-      ...new Set(volumes.flatMap((name) => model.situationOf(name).bundle.users)),
-    ].filter((user) => user.volumes.some((name) => volumes.includes(name)))
-    const launched = users.filter(({ name }) => {
-      const unit = this.#cluster.units.get(name)?.value
-      return unit?.desired === 'launched' && unit.ended === undefined
-    })
+    const launched = this.#launchedUsersOf(volumes, model)
     const lasting = launched.flatMap(({ name, isTransient }) => (isTransient ? [] : name))
     const from = machine(operation.from)
     const isLossy = ({ value, createRevision: begun }: Stored<VolumeOperation>): boolean =>

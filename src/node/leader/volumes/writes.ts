@@ -14,6 +14,7 @@ import {
 import type { Operation } from '../../../core/store/types.ts'
 import { bundleLoss, type Situation, withoutRefused } from '../../../core/volumes/begin.ts'
 import {
+  awaitsHealth,
   holdsVolumes,
   locksVolumes,
   type OperationFacts,
@@ -126,21 +127,41 @@ function setWrites(
 }
 
 function eventOf(operation: VolumeOperation, situation: Situation): NewEvent | undefined {
-  const { phase, to: machine, error, loss, stoppedMs, sinceMs, isCancelled } = operation
+  const { phase, to: machine, error, loss, isCancelled } = operation
   const what = describeOperation(operation, situation)
   if (phase === 'failed') {
     const message = `${what} has failed: ${error?.message}${error?.hint === undefined ? '' : `. Next: ${error.hint}`}`
     const severity = isCancelled === true ? 'info' : 'warning'
     return { kind: 'volume.failed', severity, message: cutText(message, 1000), machine }
   }
-  if (phase !== 'starting') return undefined
+  // `healthyWrites` announces the end of a move, unless its units never become healthy.
+  if (phase !== (awaitsHealth(operation) ? 'done' : 'starting')) return undefined
   if (loss !== undefined) {
     const message = `${what} has lost ${describeLoss(loss)}`
     const severity = loss.lastRound === 'complete' ? 'info' : 'warning'
     return { kind: 'volume.failed-over', severity, message, machine }
   }
-  const message = `${what} has finished, after a stop of ${((sinceMs - (stoppedMs ?? sinceMs)) / 1000).toFixed(1)} s`
+  const message = `${what} has finished`
   return { kind: 'volume.finished', severity: 'info', message, machine }
+}
+
+/** Records that the units are healthy again, and says for how long they were not. */
+export function healthyWrites(
+  context: ControllerContext,
+  { machines }: VolumeModel,
+  stored: Stored<VolumeOperation>,
+): GuardedWrites {
+  const operation = { ...stored.value, healthyMs: machines.nowMs }
+  const { id, to: machine, healthyMs, stoppedMs = healthyMs } = operation
+  const seconds = Math.max(1, Math.ceil((healthyMs - stoppedMs) / 1000))
+  const message = `${describeOperation(operation, machines)} has finished, after a stop of at most ${seconds} s`
+  return {
+    compare: [unchanged(stored.key, stored)],
+    then: [
+      keyspace.volumeOperations.put(operation, id),
+      putEvent(context, { kind: 'volume.finished', severity: 'info', message, machine }),
+    ],
+  }
 }
 
 export const failuresAfter = (previous: VolumeOperation | undefined): number =>

@@ -1,15 +1,15 @@
 /**
- * A system image upgrade handles one machine at a time, in that machine's "turn". This module decides the next step
- * of a turn:
+ * A system image upgrade and a rolling reboot handle one machine at a time, in that machine's "turn". This module
+ * decides the next step of a turn:
  *
- * 1. The boot nodes copy the image, and a machine that can boot from its own disk stores the image there.
+ * 1. In an upgrade, the boot nodes copy the image, and a machine that can boot from its own disk stores the image there.
  * 2. The leader drains the machine, and waits until all movable units are running elsewhere.
  * 3. The leader records the machine's boot id, and then sends a reboot request that is valid only for that boot id.
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { ImageTurn } from '../records/schemas/upgrade.ts'
+import type { Turn } from '../records/schemas/upgrade.ts'
 import { type ReleaseIdentity, runsImage } from './image-versions.ts'
 
 /** The upgrade fails if a machine is unresponsive for this long before it is asked to reboot. */
@@ -32,8 +32,9 @@ export interface MachineReport {
 }
 
 export interface TurnFacts {
-  readonly turn: ImageTurn
-  readonly change: { readonly to: ReleaseIdentity }
+  readonly turn: Turn
+  /** Undefined for a reboot without a new image. */
+  readonly change: { readonly to: ReleaseIdentity } | undefined
   readonly machine: Pick<
     MachineRecord,
     'name' | 'status' | 'bootId' | 'rootImage' | 'imageId' | 'drain' | 'durable'
@@ -66,16 +67,18 @@ export type TurnStep =
  * Whether the machine runs the target image and has no reboot pending. During a rollback, the machine may already run
  * the target image and still be about to reboot.
  */
-export const hasBootedTarget = ({
+export function hasBootedTarget({
   turn,
   change,
   machine,
-}: Pick<TurnFacts, 'turn' | 'change' | 'machine'>): boolean =>
-  runsImage(machine, change.to) && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
+}: Pick<TurnFacts, 'turn' | 'change' | 'machine'>): boolean {
+  if (turn.stage === 'reboot' && turn.bootId === machine.bootId) return false
+  return change === undefined ? turn.stage === 'reboot' : runsImage(machine, change.to)
+}
 
 export function nextTurnStep(facts: TurnFacts): TurnStep {
   const { turn, machine } = facts
-  if (hasBootedTarget(facts)) return checkNewImage(facts)
+  if (hasBootedTarget(facts)) return checkReturn(facts)
   switch (turn.stage) {
     case 'drain':
       return drain(facts)
@@ -136,7 +139,7 @@ function reboot(facts: TurnFacts, bootId: string): TurnStep {
   return checkPreparation(facts, report) ?? next
 }
 
-function checkNewImage(facts: TurnFacts): TurnStep {
+function checkReturn(facts: TurnFacts): TurnStep {
   const { turn, machine, placedUnits } = facts
   const waitFor = (why: string): TurnStep => waitAtMost(rebootMsMax, facts, why)
   const report = currentReport(facts)

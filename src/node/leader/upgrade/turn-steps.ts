@@ -1,7 +1,7 @@
 /**
- * The steps of `UpgradeController` that are specific to system image upgrades: drain, reboot and undrain
- * (`core/upgrade/image-turn.ts`). A *turn* consists of these steps for one machine. The controller writes the result
- * of each step together with the upgrade record.
+ * The steps of `UpgradeController` that system image upgrades and rolling reboots share: drain, reboot and undrain
+ * (`core/upgrade/turn.ts`). A *turn* consists of these steps for one machine. The controller writes the result
+ * of each step together with its record.
  */
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -11,12 +11,14 @@ import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { countBootDrives } from '../../../core/disks/boot-drives.ts'
 import { bootsFromNetwork } from '../../../core/power/stays-on.ts'
 import type { EventKind } from '../../../core/records/event-kinds.ts'
-import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
+import { bootFiles, machines, placements, reboots, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   awaitedUnitsMax,
-  type ImageTurn,
+  type RebootRecord,
+  type Release,
+  type Turn,
   type UpgradeRecord,
 } from '../../../core/records/schemas/upgrade.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
@@ -26,7 +28,7 @@ import {
   type MachineReport,
   nextTurnStep,
   type TurnStep,
-} from '../../../core/upgrade/image-turn.ts'
+} from '../../../core/upgrade/turn.ts'
 import { toImageIdentity } from '../../../core/upgrade/image-versions.ts'
 import { findRebootObstacle, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import { readVolumeModel } from '../../volumes/operations.ts'
@@ -45,7 +47,7 @@ import type { ImageRequest } from '../../upgrade/messages.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 import { DrainDeadlines } from '../placement/drain-deadlines.ts'
 
-export interface ImageStepsOptions {
+export interface TurnStepsOptions {
   readonly context: ControllerContext
   readonly leaderTerm: LeaderTerm
   /** Rejects when the machine does not answer. */
@@ -62,15 +64,17 @@ export interface Writes {
 export type TurnOutcome =
   | { readonly kind: 'wait'; readonly why: string; readonly hasLimit: boolean }
   | { readonly kind: 'fail'; readonly reason: string }
-  /** An undefined `turn` means that the machine's upgrade is complete. */
-  | ({ readonly kind: 'write'; readonly turn: ImageTurn | undefined } & Writes)
+  /** An undefined `turn` means that the machine's turn is complete. */
+  | ({ readonly kind: 'write'; readonly turn: Turn | undefined } & Writes)
 
 export interface CurrentTurn {
-  readonly upgrade: Stored<UpgradeRecord>
-  readonly turn: ImageTurn
+  readonly progress: Stored<UpgradeRecord | RebootRecord>
+  readonly turn: Turn
   readonly id: string
-  /** The image to which the machine is upgraded. */
-  readonly targetImage: ImageManifest
+  /** The image to which the machine is upgraded. Undefined in a rolling reboot. */
+  readonly change: { readonly to: Release; readonly manifest: ImageManifest } | undefined
+  /** A further reason why the drain is not complete. It is asked last, so it sees the moves that have just ended. */
+  readonly findUnfinishedWork?: () => Promise<string | undefined>
   /** All machines, as they are at the time of the call. */
   readonly readMachines: () => Promise<{
     readonly all: readonly UpgradeMachine[]
@@ -78,26 +82,25 @@ export interface CurrentTurn {
   }>
 }
 
-export class ImageSteps {
-  readonly #options: ImageStepsOptions
+export class TurnSteps {
+  readonly #options: TurnStepsOptions
   readonly #drains: DrainDeadlines
   /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
   #timeoutStart: { readonly key: string; readonly sinceMs: number } | undefined
 
-  constructor(options: ImageStepsOptions) {
+  constructor(options: TurnStepsOptions) {
     this.#options = options
     this.#drains = new DrainDeadlines(options.context.clock)
   }
 
   async continueTurn(current: CurrentTurn): Promise<TurnOutcome> {
-    const { upgrade, turn, id } = current
+    const { progress, change, turn, id } = current
     const { store, clock } = this.#options.context
-    const key = `${id} ${upgrade.value.attempt}`
+    const key = `${progress.key} ${id} ${progress.value.attempt}`
     if (this.#timeoutStart?.key !== key) this.#timeoutStart = { key, sinceMs: clock.monotonicMs() }
     const { sinceMs } = this.#timeoutStart
     const before = await this.#readMachine(id)
     const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
-    const change = upgrade.value
     const action = hasBootedTarget({ turn, change, machine: before.value }) ? 'report' : 'prepare'
     const report = await this.#ask(current, { action, bootId })
     // Read the record again, because the request may have taken seconds.
@@ -105,7 +108,7 @@ export class ImageSteps {
     const machine = stored.value
     const mayReboot = report !== undefined && machine.bootId === bootId
     const drainObstacle =
-      mayReboot && machine.drain !== undefined ? await this.#findDrainObstacle(machine) : undefined
+      mayReboot && machine.drain !== undefined ? await this.#findDrainObstacle(current, machine) : undefined
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
@@ -124,7 +127,7 @@ export class ImageSteps {
     return this.#carryOut(step, current, stored)
   }
 
-  /** Ends the drain of this machine, but only if the upgrade began it. */
+  /** Ends the drain of this machine, but only if a turn began it. */
   undrain(stored: Stored<MachineRecord>): Writes {
     const { drain, ...machine } = stored.value
     if (drain?.byUpgrade !== true) return { operations: [] }
@@ -136,6 +139,7 @@ export class ImageSteps {
     current: CurrentTurn,
     stored: Stored<MachineRecord>,
   ): Promise<TurnOutcome> {
+    const withImage = current.change === undefined ? '' : ' with another system image'
     switch (step.kind) {
       case 'wait':
       case 'fail':
@@ -144,7 +148,7 @@ export class ImageSteps {
         const sinceMs = this.#options.context.clock.wallMs()
         const jobsDeadlineMs = sinceMs + drainWaitsForJobsMs
         const drain = { sinceMs, jobsDeadlineMs, byUpgrade: true } as const
-        const text = 'is being drained before its reboot with another system image'
+        const text = `is being drained before its reboot${withImage}`
         const writes = this.#changeDrain(
           stored,
           { ...stored.value, drain },
@@ -157,11 +161,8 @@ export class ImageSteps {
         await this.#setNetworkBoot(stored.value)
         const units = step.units.slice(0, awaitedUnitsMax)
         const turn = { stage: 'reboot', bootId: step.bootId, units } as const
-        const event = this.#event(
-          stored.value,
-          'upgrade.reboot',
-          'reboots with another system image',
-        )
+        const kind = current.change === undefined ? 'machine.reboot' : 'upgrade.reboot'
+const event = this.#event(stored.value, kind, `reboots${withImage}`)
         return {
           kind: 'write',
           turn,
@@ -196,46 +197,47 @@ export class ImageSteps {
     )
   }
 
-  /** Does nothing if an operator has paused the upgrade meanwhile, or if another member leads. */
+  /** Does nothing if an operator has changed the record meanwhile, or if another member leads. */
   async #requestReboot(current: CurrentTurn, bootId: string): Promise<void> {
     const { context, leaderTerm } = this.#options
-    const latest = await readRecord(context.store, upgrades, 'current')
+    const latest = current.change === undefined ? await readRecord(context.store, reboots, 'current') : await readRecord(context.store, upgrades, 'current')
     assertStillLeading(leaderTerm)
-    if (latest?.modRevision !== current.upgrade.modRevision) return
+    if (latest?.modRevision !== current.progress.modRevision) return
     await this.#ask(current, { action: 'reboot', bootId })
   }
 
   /** Undefined when the machine does not answer. */
   async #ask(
-    { upgrade, id }: CurrentTurn,
+    { progress, change, id }: CurrentTurn,
     request: Pick<ImageRequest, 'action' | 'bootId'>,
   ): Promise<MachineReport | undefined> {
-    const { to, attempt } = upgrade.value
+    const { attempt } = progress.value
     try {
       return await this.#options.sendImageRequest(machineId(id), {
         ...request,
-        ...toImageIdentity(to),
+        ...(change && toImageIdentity(change.to)),
         attempt,
       })
     } catch (error) {
-      this.#options.context.log.debug('the machine that is being upgraded does not answer', {
+      this.#options.context.log.debug('the machine whose turn it is does not answer', {
         cause: describeError(error),
       })
       return undefined
     }
   }
 
-  async #findDrainObstacle(machine: MachineRecord): Promise<string | undefined> {
+  async #findDrainObstacle(current: CurrentTurn, machine: MachineRecord): Promise<string | undefined> {
     const { context } = this.#options
     const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
     const { cluster, model } = await readVolumeModel(context)
     const volume = model.findMovingVolume(machine.id)
     if (volume !== undefined) return `volume ${volume} is being copied from or to ${machine.name}`
-    return findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
+    const why = await findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
+    return why ?? current.findUnfinishedWork?.()
   }
 
   async #findObstacle(
-    { upgrade, targetImage, readMachines }: CurrentTurn,
+    { progress, change, readMachines }: CurrentTurn,
     machine: MachineRecord,
   ): Promise<string | undefined> {
     const { id, name } = machine
@@ -243,12 +245,12 @@ export class ImageSteps {
     const rebooting = all.find((each) => each.id === id)
     if (rebooting === undefined) return `${name} has left the cluster`
     const files = await listRecords(this.#options.context.store, bootFiles, 'local')
-    const startsFromDisk = countBootDrives(machine) > 0
+    const startsFromDisk = machine.rootImage === undefined || countBootDrives(machine) > 0
     return (
-      findRebootObstacle(upgrade.value, rebooting, all) ??
+      findRebootObstacle(progress.value, rebooting, all) ??
       findBootObstacle(
         { id, startsFromDisk },
-        targetImage,
+        change?.manifest ?? { files: [] },
         records,
         files.map(({ value }) => value),
       )

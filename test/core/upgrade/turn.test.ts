@@ -5,7 +5,7 @@ import {
   rebootMsMax,
   silentMsMax,
   type TurnFacts,
-} from '../../../src/core/upgrade/image-turn.ts'
+} from '../../../src/core/upgrade/turn.ts'
 
 const report: MachineReport = {
   bootId: 'first',

@@ -1,0 +1,185 @@
+/** The leader drains and reboots machines one after the other, with the turns of an image upgrade. */
+import t from 'tap'
+import { reboots } from '../../../src/core/records/keyspace.ts'
+import { rebootMsMax } from '../../../src/core/upgrade/turn.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
+import { oldImage, startCluster, startUpgrade, systemOf, waitFor } from '../../sim/helpers/image-upgrade-helpers.ts'
+import { machinesRunning, request, startUnit, unitFile, waitUntilUnitsRunExactlyOnce } from '../../sim/helpers/unit-helpers.ts'
+import { ownerOf, setOf, until, untilCopied, untilWritten } from '../../sim/helpers/volume-helpers.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { SimulatedSystem } from '../../sim/ports/running-system.ts'
+
+async function startInstalled(seed: number, machines = 3, voters: 1 | 3 = 3) {
+  const shape = { machines, voters, workers: machines - voters }
+  const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
+  for (const machine of cluster.machines) {
+    machine.system = new SimulatedSystem(machine, cluster.time, oldImage)
+    machine.system.isInstalled = true
+  }
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  return cluster
+}
+
+const recordOf = ({ records }: SimulatedCluster) => {
+  const item = records.get(reboots.key('current'))
+  return item && reboots.read(item)?.value
+}
+const rebootCounts = ({ machines }: SimulatedCluster) => machines.map((each) => systemOf(each).reboots)
+const drained = ({ records }: SimulatedCluster) => records.machines.values.flatMap(({ name, drain }) => (drain ? name : []))
+const start = (cluster: SimulatedCluster, machines = cluster.machines) =>
+  request(cluster, 'POST', '/v1/reboot', { machines: machines.map(({ name }) => name) })
+
+const untilDone = (cluster: SimulatedCluster, check = (): void => undefined) =>
+  until(cluster, 'the reboot is done', () => {
+    if (cluster.machines.filter(({ hasPower }) => !hasPower).length > 1)
+      throw new Error('two machines are off')
+    check()
+    return recordOf(cluster)?.state === 'done'
+  }, 180_000)
+
+const healthyAfterSeconds = 6
+const slowCheck = `--health-cmd "sleep ${healthyAfterSeconds}; true"`
+
+async function startDatabase(cluster: SimulatedCluster, volume = 'data', copies = 2) {
+  const flags = `-v ${volume}:/data ${slowCheck}`
+  const file = unitFile(`VolumeCopies=${copies}`, { flags, command: 'append 1' })
+  await startUnit(cluster, `${volume}.service`, file)
+  await untilWritten(cluster, volume)
+  const standbys = await untilCopied(cluster, volume)
+  await cluster.runFor((healthyAfterSeconds + 2) * 1000)
+  return standbys
+}
+
+t.test('a reboot of all machines moves a database once, and a plain volume never', async (t) => {
+  const cluster = await startInstalled(1)
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
+  await startUnit(cluster, 'wiki.service', unitFile('', { flags: '-v plain:/data' }))
+  const [standby] = await startDatabase(cluster)
+  const owner = ownerOf(cluster)!
+  const wiki = machinesRunning(cluster, 'wiki.service')
+  const earlier = (await eventMessages(cluster, 'volume.finished')).length
+  await start(cluster)
+  await untilDone(cluster, () => {
+    if (machinesRunning(cluster, 'web.service').length === 0) throw new Error('web is down')
+  })
+  t.same(rebootCounts(cluster), [1, 1, 1])
+  t.equal(recordOf(cluster)?.rebooted.at(-1), owner.id)
+  const [move = '', ...others] = (await eventMessages(cluster, 'volume.finished')).slice(earlier)
+  t.match(move, `volume data from ${owner.name} to ${standby!.name}`)
+  t.same(others, [])
+  t.ok(Number(/(\d+) s$/.exec(move)?.[1]) > healthyAfterSeconds, 'the stop lasts until it is healthy')
+  t.same(machinesRunning(cluster, 'wiki.service'), wiki)
+  t.same(drained(cluster), [])
+  t.same(await eventMessages(cluster, 'alert.firing'), [])
+  t.notOk(cluster.records.machines.values.some(({ losses }) => losses))
+})
+
+t.test('a volume with two standbys moves to the one that has rebooted', async (t) => {
+  const cluster = await startInstalled(2)
+  const standbys = await startDatabase(cluster, 'data', 3)
+  await start(cluster, [ownerOf(cluster)!, standbys[1]!])
+  await untilDone(cluster)
+  t.equal(ownerOf(cluster)?.name, standbys[1]!.name)
+})
+
+t.test('a slow boot of a standby causes no alert and no new copy', async (t) => {
+  const cluster = await startInstalled(3)
+  const standby = (await startDatabase(cluster))[0]!
+  systemOf(standby).staysOff = true
+  await start(cluster, [standby])
+  await cluster.runFor(240_000)
+  standby.restorePower()
+  await untilDone(cluster)
+  await cluster.runFor(10_000)
+  t.same(setOf(cluster)?.standbys, [standby.id])
+  t.same(await eventMessages(cluster, 'alert.firing'), [])
+})
+
+t.test('the next turn waits until the units of the last machine are healthy', async (t) => {
+  const cluster = await startInstalled(4, 3, 1)
+  const workers = cluster.machines.slice(1)
+  const { id, engine } = workers[0]!
+  await startUnit(cluster, 'pinned.service', unitFile(`MachineID=${id}`, { flags: slowCheck }))
+  await cluster.runFor(10_000)
+  await start(cluster, workers)
+  await until(cluster, 'the second turn begins', () => recordOf(cluster)?.machine === workers[1]!.id)
+  t.same(rebootCounts(cluster), [0, 1, 0])
+  t.match(engine.running, [{ health: { status: 'healthy' } }])
+})
+
+t.test("elections repeat no reboot, and an operator's drain stays", async (t) => {
+  const cluster = await startInstalled(5)
+  await request(cluster, 'POST', '/v1/machines/m2/drain', {})
+  await start(cluster)
+  for (const stage of ['drain', 'reboot', undefined]) {
+    await until(cluster, `the stage is ${stage}`, () => recordOf(cluster)?.turn?.stage === stage)
+    const { machine } = await until(cluster, 'there is a leader', () => cluster.leader)
+    machine.crash()
+    await cluster.runFor(300)
+    machine.start()
+  }
+  await untilDone(cluster)
+  t.same(rebootCounts(cluster), [1, 1, 1])
+  t.same(drained(cluster), ['m2'])
+})
+
+t.test('a machine that does not return stops the reboot, until an operator resumes it', async (t) => {
+  const cluster = await startInstalled(6, 3, 1)
+  systemOf(cluster.machines[1]!).staysOff = true
+  await start(cluster, cluster.machines.slice(1))
+  await cluster.runFor(rebootMsMax + 20_000)
+  t.equal(recordOf(cluster)?.state, 'failed')
+  t.match(await eventMessages(cluster, 'machine.reboot-failed'), {
+    length: 1,
+    0: /m2 is not back from its reboot after 15 minutes. Next: .*--resume/,
+  })
+  t.same(rebootCounts(cluster), [0, 1, 0])
+  await request(cluster, 'POST', '/v1/reboot/resume')
+  await until(cluster, 'the reboot is done', () => recordOf(cluster)?.state === 'done')
+  t.same(rebootCounts(cluster), [0, 1, 1])
+  t.match(recordOf(cluster)?.skipped, [{ reason: 'it has not come back' }])
+  t.same(drained(cluster), [])
+})
+
+t.test('no voter reboots while another one is lost', async (t) => {
+  const cluster = await startInstalled(7)
+  cluster.machines[2]!.losePower()
+  await cluster.runFor(5000)
+  await start(cluster)
+  await cluster.runFor(5000)
+  t.match(recordOf(cluster)?.reason, /no majority/)
+  t.same(rebootCounts(cluster), [0, 0, 0])
+})
+
+t.test('a cancelled reboot ends its drain', async (t) => {
+  const cluster = await startInstalled(8, 1, 1)
+  await startUnit(cluster, 'needed.service', unitFile('MinAvailable=1'))
+  await waitUntilUnitsRunExactlyOnce(cluster, 'needed.service')
+  await start(cluster)
+  await request(cluster, 'POST', '/v1/reboot/resume')
+  await until(cluster, 'the unit holds the reboot up', () => recordOf(cluster)?.reason.includes('MinAvailable'))
+  t.same(drained(cluster), ['m1'])
+  await request(cluster, 'POST', '/v1/reboot/cancel')
+  await untilDone(cluster)
+  t.same([rebootCounts(cluster), drained(cluster)], [[0], []])
+})
+
+t.test('a reboot and an upgrade exclude each other, and the rollback stays possible', async (t) => {
+  const prepare = ({ machines }: SimulatedCluster): void => {
+    systemOf(machines[3]!).hasDisk = false
+  }
+  const cluster = await startCluster({ seed: 9, size: 4, netbooted: [2, 3], prepare })
+  const netbooted = cluster.machines.slice(2)
+  await startUpgrade(cluster)
+  await t.rejects(start(cluster, netbooted), /upgrade .* is not complete/)
+  await waitFor(cluster, 'done')
+  await start(cluster, netbooted)
+  await t.rejects(startUpgrade(cluster), /reboot is in progress/)
+  await t.rejects(request(cluster, 'POST', '/v1/upgrade/back'), /reboot is in progress/)
+  await untilDone(cluster)
+  t.same(netbooted.map((each) => systemOf(each).reboots), [2, 0])
+  t.match(recordOf(cluster)?.skipped, [{ reason: /must admit it/ }])
+  await t.resolves(request(cluster, 'POST', '/v1/upgrade/back'))
+})
