@@ -197,7 +197,7 @@ const disasters: Story = {
 }
 
 /** Needs three hosts without Jangada installed. */
-const lifecycle = [firstMachine, secondMachine, upgrade, imagesAndVolumes, disasters]
+const lifecycle = [firstMachine, reboot, secondMachine, upgrade, imagesAndVolumes, disasters]
 
 /** These stories start the rack themselves. */
 const ownRack: readonly Story[] = [

@@ -67,6 +67,23 @@ const webFile = unitFile('Conflicts=db*\nPrefer=disk=ssd', {
   command: `sh -c 'echo hello; trap "exit 0" TERM; sleep 600 & wait'`,
 })
 
+await t.test('a reboot, which a unit that must not stop holds up', async () => {
+  const { machines } = await callUntil('listMachines', {}, (all) => all.machines.length === 2)
+  const { id } = machines.find(({ name }: Value) => name === 'n2')
+  const needed = { path: ['needed.service'] }
+  const file = unitFile(`MachineID=${id}\nMinAvailable=1`)
+  await api.call('submitUnit', { ...needed, body: { file, desired: 'launched' } })
+  await callUntil('getUnit', needed, ({ states }) => states[0]?.active === 'active')
+  await api.call('startReboot', { body: { machines: ['n2'] } })
+  await api.call('resumeReboot')
+  await callUntil('getReboot', {}, ({ reboot }) => reboot.reason.includes('MinAvailable'))
+  await api.call('cancelReboot')
+  await callUntil('getReboot', {}, ({ reboot }) => reboot.state === 'done')
+  await api.call('destroyUnit', needed)
+  await callUntil('listUnits', {}, ({ units }) => units.length === 0)
+  await callUntil('getUsage', {}, ({ units }) => units.length === 0)
+})
+
 await t.test('units', async (t) => {
   await callUntil('listMachines', {}, ({ machines }) => machines.length === 2)
   await api.call('planUnits', { body: { units: [{ name: 'web.service', file: webFile }] } })
