@@ -310,7 +310,7 @@ const production: readonly Story[] = [
     prepare: shopClient,
     steps: {
       'jangada compose up': {
-        prints: /^no failover for db: the volume shop_db .*\nweb: https:\/\/shop.example.com \(/m,
+        prints: /^no failover for db: volume shop_db .*\nweb: https:\/\/shop.example.com \(/m,
       },
       'jangada secret': { prints: /shop.example.com .* valid until/, retriesUntilSuccess: true },
       curl: {

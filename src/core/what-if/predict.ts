@@ -20,7 +20,8 @@ interface Aftermath {
   readonly facts: LossFacts
   readonly loss: Loss
   readonly machines: ReadonlyMap<string, MachineRecord>
-  /** Undefined without a quorum, because nothing is decided then. */
+  readonly keepsQuorum: boolean
+  /** Undefined after a sudden loss of the quorum, because nothing is decided then. */
   readonly rehearsal: Rehearsal | undefined
   readonly fenced: ReadonlySet<string>
   /** The units whose volumes are meant to fail over. */
@@ -40,7 +41,7 @@ export function* predictLoss(facts: LossFacts, loss: Loss): Generator<undefined,
   yield* addDependents(facts.services, outcomes)
   const services = facts.services.flatMap(({ name }) => outcomes.get(name) ?? [])
   const addresses = movedAddresses(after)
-  const keepsQuorum = after.rehearsal !== undefined
+  const { keepsQuorum } = after
   return {
     survives:
       keepsQuorum &&
@@ -61,7 +62,7 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
     facts.machines.map((each) => [each.id, loss.machines.has(each.id) ? asLost(each) : each]),
   )
   const votes = facts.voters.filter((id) => machines.get(id)?.status === 'ready').length
-  const hasQuorum = votes >= majorityOf(facts.voters.length)
+  const keepsQuorum = votes >= majorityOf(facts.voters.length)
   const fenced = new Set<string>()
   yield* forEachYielding(facts.fences, ({ unit }) => fenced.add(unit))
   const withFailover = new Set<string>()
@@ -69,8 +70,9 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
     if (bundle.policy?.failover === undefined) return
     for (const { name, volumes } of bundle.users) if (volumes.length > 0) withFailover.add(name)
   })
-  const rehearsal = hasQuorum ? yield* Rehearsal.run(facts, machines) : undefined
-  return { facts, loss, machines, rehearsal, fenced, withFailover, running: new Map() }
+  const rehearsal =
+    keepsQuorum || loss.drain ? yield* Rehearsal.run(facts, machines, loss.drain) : undefined
+  return { facts, loss, machines, keepsQuorum, rehearsal, fenced, withFailover, running: new Map() }
 }
 
 const namesOf = (ids: Iterable<string>, { machines }: Aftermath): string[] =>
@@ -113,7 +115,7 @@ function* outcomeOf(
     stopped: stopped.length,
     replaced: replaced.length,
     to: namesOf(new Set(replaced.flatMap((unit) => rehearsal?.machineOf(unit) ?? [])), after),
-    ...(afterMs !== undefined && { afterMs }),
+    ...(afterMs !== undefined && !after.loss.drain && { afterMs }),
     ...(lossMs !== undefined && { lossMs: Math.ceil(lossMs) }),
     ...(example && whyStranded(example, after)),
     ...(brokenPromise && { brokenPromise }),
@@ -160,7 +162,8 @@ function whyNoStart(unit: string, after: Aftermath): Cause | undefined {
   const { neighbours, blobs, image } = facts.startNeedsOf(unit)
   if (blobs.some((digest) => loss.blobs.has(digest)))
     return { reason: 'no other member has its files or its built image yet' }
-  if (image?.holders.every((id) => loss.machines.has(id)))
+  // A machine that is being drained still hands out its images.
+  if (!loss.drain && image?.holders.every((id) => loss.machines.has(id)))
     return {
       reason: `no other machine has its image ${image.name}, which is not pulled from a registry`,
       hint: 'load the image on the other machines',

@@ -16,10 +16,17 @@ import { type SchedulerState, schedulerStateYielding } from '../placement/schedu
 import { asWoken, type Snapshot } from '../placement/types.ts'
 import { wakePlanYielding } from '../placement/wake-plan.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import { automaticRequest, bundleLoss, newOperation, type Situation } from '../volumes/begin.ts'
+import {
+  automaticRequest,
+  bundleLoss,
+  newOperation,
+  type NewOperation,
+  type OperationRequest,
+  type Situation,
+} from '../volumes/begin.ts'
 import { candidatesIn } from '../volumes/candidates.ts'
 import { copyOn, readyCopies } from '../volumes/standbys.ts'
-import type { Cause, LossFacts } from './types.ts'
+import type { Cause, Drain, LossFacts } from './types.ts'
 
 /** Each plan may free capacity for the next. Units at the end of a longer chain count as waiting. */
 const plansPerStepMax = 8
@@ -55,11 +62,12 @@ export class Rehearsal {
   static *run(
     facts: LossFacts,
     machines: ReadonlyMap<string, MachineRecord>,
+    drain: Drain | undefined,
   ): Generator<undefined, Rehearsal> {
     const snapshot = afterLoss(facts.snapshot, machines)
     const cluster = yield* schedulerStateYielding(snapshot)
     const rehearsal = new Rehearsal(facts, machines, snapshot, cluster)
-    yield* rehearsal.#schedule()
+    yield* drain === undefined ? rehearsal.#schedule() : rehearsal.#scheduleDrain(drain)
     yield* rehearsal.#takeSteps()
     yield* rehearsal.#wake()
     return rehearsal
@@ -129,6 +137,55 @@ export class Rehearsal {
     })
   }
 
+  /** The agents report each stop, so no unit waits for a fence. The volumes move one after the other. */
+  *#scheduleDrain(drain: Drain): Generator<undefined> {
+    this.#steps.set(0, [])
+    yield* forEachYielding(this.#facts.fences, ({ unit, machine }) => {
+      if (this.#isReady(machine)) return
+      this.#at(1, () => this.cluster.oldCopies.delete({ unit, machine: machineId(machine) }))
+    })
+    yield* forEachYielding(this.#facts.situations, (situation) => {
+      if (situation.records.every(({ machine }) => this.#isReady(machine))) return
+      this.#at(this.#steps.size + 1, () => this.#move(situation, drain))
+    })
+  }
+
+  *#move(before: Situation, volumes: Drain): Generator<undefined> {
+    const drain = { sinceMs: before.nowMs, ...(volumes !== 'copied' && { volumes }) }
+    const situation: Situation = {
+      ...withoutOperation(before),
+      machine: (id) => {
+        const record = before.machine(id)
+        return record && !this.#isReady(id) ? { ...record, drain } : record
+      },
+    }
+    const request = automaticRequest(situation)
+    if (request?.kind !== 'move') {
+      this.#refuse(situation, {
+        reason: `volume ${situation.records[0]?.name} stays on the machine`,
+      })
+      return
+    }
+    const operation = yield* this.#begin(request, situation)
+    if (operation !== undefined) this.#moveVolumes(situation, operation.to)
+  }
+
+  /** Undefined if the operation is refused. */
+  *#begin(
+    request: OperationRequest,
+    situation: Situation,
+  ): Generator<undefined, NewOperation | undefined> {
+    const candidates = yield* candidatesIn(situation, this.#snapshot, new Explainer(this.cluster))
+    try {
+      return newOperation(request, situation, candidates)
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+      // The error's hint is for the time after the loss.
+      this.#refuse(situation, { reason: error.message })
+      return undefined
+    }
+  }
+
   *#takeSteps(): Generator<undefined> {
     for (;;) {
       const atMs = this.#steps.keys().reduce((a, b) => Math.min(a, b), Infinity)
@@ -143,40 +200,33 @@ export class Rehearsal {
 
   *#beginFailover(before: Situation): Generator<undefined> {
     const situation: Situation = {
-      ...before,
-      // An open operation fails with its machine.
-      records: before.records.map(({ operation: _operation, ...record }) => record),
+      ...withoutOperation(before),
       machine: (id) => this.#machines.get(id),
       nowMs: this.#facts.nowMs + this.#nowMs,
     }
     const request = automaticRequest(situation)
-    if (request?.kind !== 'failover') {
+    if (request?.kind !== 'failover' || awaitsFirstCopy(situation)) {
       this.#refuse(situation, whyNoFailover(situation))
       return
     }
-    const candidates = yield* candidatesIn(situation, this.#snapshot, new Explainer(this.cluster))
-    try {
-      const { to, set = '' } = newOperation(request, situation, candidates)
-      const { lossMs } = bundleLoss(situation, copyOn(situation, to, set) ?? '')
-      const users = situation.bundle.users.filter(({ volumes }) => volumes.length > 0)
-      const stoppedMs = users.reduce(
-        (latestMs, { name }) => Math.max(latestMs, this.#fencedMs.get(name) ?? 0),
-        this.#nowMs,
-      )
-      if (stoppedMs === Infinity) {
-        this.#refuse(situation, { reason: 'its old container may run without fencing' })
-        return
-      }
-      // Units that have waited only for the same fence are placed before the operation ends.
-      this.#at(stoppedMs + 1, () => {
-        this.#moveVolumes(situation, to)
-        for (const { name } of users) this.lossMs.set(name, lossMs)
-      })
-    } catch (error) {
-      if (!isJangadaError(error)) throw error
-      // The error's hint is for the time after the loss.
-      this.#refuse(situation, { reason: error.message })
+    const operation = yield* this.#begin(request, situation)
+    if (operation === undefined) return
+    const { to, set = '' } = operation
+    const { lossMs } = bundleLoss(situation, copyOn(situation, to, set) ?? '')
+    const users = situation.bundle.users.filter(({ volumes }) => volumes.length > 0)
+    const stoppedMs = users.reduce(
+      (latestMs, { name }) => Math.max(latestMs, this.#fencedMs.get(name) ?? 0),
+      this.#nowMs,
+    )
+    if (stoppedMs === Infinity) {
+      this.#refuse(situation, { reason: 'its old container may run without fencing' })
+      return
     }
+    // Units that have waited only for the same fence are placed before the operation ends.
+    this.#at(stoppedMs + 1, () => {
+      this.#moveVolumes(situation, to)
+      for (const { name } of users) this.lossMs.set(name, lossMs)
+    })
   }
 
   #refuse({ bundle }: Situation, cause: Cause): void {
@@ -248,16 +298,43 @@ const afterLoss = (snapshot: Snapshot, records: ReadonlyMap<string, MachineRecor
   }),
 })
 
+/** An open operation fails with its machine. */
+const withoutOperation = (situation: Situation): Situation => ({
+  ...situation,
+  records: situation.records.map(({ operation: _operation, ...record }) => record),
+})
+
+/** The volumes are on their way into the pool, or a standby works on its first round. */
+function awaitsFirstCopy(situation: Situation): boolean {
+  const {
+    bundle,
+    records,
+    sets: [set],
+    machine,
+    report,
+  } = situation
+  if (bundle.policy?.failover === undefined) return false
+  if (set === undefined) return report(records[0]?.machine ?? '')?.poolProblem === undefined
+  if (set.standbys.some((id) => copyOn(situation, id, set.id) !== undefined)) return false
+  const isCopying = (id: string): boolean =>
+    machine(id)?.status === 'ready' &&
+    !report(id)?.copies.some((each) => each.set === set.id && each.error)
+  return set.shortage === undefined && set.standbys.every(isCopying)
+}
+
 function whyNoFailover(situation: Situation): Cause {
   const { name = '', machine = '' } = situation.records[0] ?? {}
   const [set] = situation.sets
+  if (awaitsFirstCopy(situation))
+    return { reason: `volume ${name} has no complete copy yet`, isPending: true }
   if (set !== undefined && readyCopies(set, situation).length > 0)
     return {
       reason: `volume ${name} has a copy, but waits for "jangada volume failover ${name}"`,
       hint: 'x-failover: true',
     }
-  if (set !== undefined && set.policy.copies > 1)
-    return { reason: `volume ${name} has no complete copy on another machine` }
-  const reason = `volume ${name} is only on ${situation.machine(machine)?.name ?? machine}`
+  const reason =
+    set !== undefined && set.policy.copies > 1
+      ? `volume ${name} has no complete copy on another machine`
+      : `volume ${name} is only on ${situation.machine(machine)?.name ?? machine}`
   return situation.bundle.policy?.failover ? { reason } : { reason, hint: 'x-failover: true' }
 }

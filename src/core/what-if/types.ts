@@ -14,6 +14,7 @@ export interface Container {
 
 export interface ServiceFacts {
   readonly name: string
+  readonly project: string | undefined
   readonly containers: readonly Container[]
   /** The services that must run before it starts. */
   readonly dependencies: readonly string[]
@@ -49,16 +50,23 @@ export interface LossFacts extends HolderInput {
   readonly startNeedsOf: (unit: string) => StartNeeds
 }
 
+/** The volumes that a drain moves. `copied` are those with a standby copy. */
+export type Drain = 'all' | 'copied' | 'none'
+
 export interface Loss {
   readonly machines: ReadonlySet<string>
   /** The digests of the blobs that no other member has. */
   readonly blobs: ReadonlySet<string>
+  /** The machines are drained before they go off. */
+  readonly drain?: Drain
 }
 
 /** Why a container does not come back. */
 export interface Cause {
   readonly reason: string
   readonly hint?: string
+  /** The cluster is about to remove the cause. */
+  readonly isPending?: boolean
 }
 
 export interface ServiceOutcome extends Partial<Cause> {

@@ -118,12 +118,13 @@ function* servicesOf(
     const record = units.get(unit)
     const key = `${machine}/${unit}`
     if (record?.desired !== 'launched' || record.ended !== undefined || seen.has(key)) return
-    const { job, isOneOff, rollout, overlay } = unitFileOf(record)
+    const { job, isOneOff, rollout, overlay, project } = unitFileOf(record)
     if (job !== undefined || isOneOff || machines.get(machine)?.status !== 'ready') return
     seen.add(key)
     const name = serviceOf(unit)
     const service = services.get(name) ?? {
       name,
+      project,
       containers: [] as Container[],
       dependencies: rollout.startConditions.flatMap((each) =>
         each.kind === 'completed' ? [] : serviceOf(each.unit),

@@ -132,11 +132,20 @@ const idle: Scenario = async (cluster, { idleSeconds }) => {
 const commands: Scenario = async (cluster) => {
   const { leader } = await cluster.history()
   const host = voters.findLast((each) => each !== leader)!
+  const listing = await cluster.rack.sh(host, [
+    jangadaPath,
+    'machines',
+    '--no-legend',
+    '--fields',
+    'name',
+  ])
+  const worker = listing.split(/\s+/).find((name) => name !== '' && !/^n\d$/.test(name))
   const figures: Figure[] = []
   for (const line of [
     'jangada ps',
     'jangada status',
     'jangada why web@1',
+    `jangada machine what-if ${worker}`,
     'GET /metrics',
     'GET /',
   ]) {

@@ -102,6 +102,7 @@ await t.test('units', async (t) => {
   t.match(await api.call('execInUnit', { ...web, body: concat(frames) }), 'hi')
   await api.call('planRebalance')
   await api.call('predictLosses')
+  await api.call('predictSiteLoss')
   await api.call('getLossSummary')
   await api.call('moveUnit', web)
   const changes = { units: [{ name: 'nowhere.service' }, { name: 'absent.service' }] }
@@ -239,7 +240,12 @@ await t.test('projects and builds', async (t) => {
   const services = [{ name: 'app', file: unitFile(''), replicas: 1, ports: [] }]
   await api.call('deployProject', { ...shop, body: { services, start: ['app'], basedOn: 0 } })
   await callUntil('listProjects', {}, ({ projects }) => projects[0].units.length === 1)
-  for (const id of ['getProjectRevision', 'getProjectInputs', 'getProjectStatus'])
+  for (const id of [
+    'getProjectRevision',
+    'getProjectInputs',
+    'getProjectStatus',
+    'getProjectRisks',
+  ])
     await api.call(id, shop)
   await api.call('deployComposeFile', {
     ...shop,

@@ -95,8 +95,8 @@ t.test('the proxy comes with the first host name, and goes with the last', async
     text.split('\n').slice(-5),
     [
       /^warning: .* not encrypted/,
-      'no failover for backup, db: the volume shop_data has no standby copy (see x-copies)',
-      'no failover for pinned: the constraints allow only one machine',
+      /^no failover for backup, db: volume shop_data is only on m\d/,
+      /^no failover for pinned: .*constraints/,
       /^web: https:\/\/shop.test \(no cert/,
     ],
     'the URL comes last',
@@ -142,9 +142,13 @@ t.test('"up" names what does not fail over, also without a host name', async (t)
   const db = { image, restart: 'always', volumes: ['data:/data'] }
   const services = { app: { image, restart: 'always' }, db }
   const plain = await up('plain', services, { volumes: { data: {} } })
-  t.match(plain.text, /\nno failover for app: on one machine with db\nno failover for db: .*\n$/)
+  t.match(plain.text, /\nno failover for app, db: volume plain_data .*\n$/)
   const copied = await up('copied', services, { volumes: { data: { 'x-copies': 2 } } })
-  t.match(copied, { code: 0, text: /\ncopied-db-1 .* running\n$/ })
+  t.match(
+    copied,
+    { code: 0, text: /\nno failover for app, db: .*x-failover/ },
+    'a copy alone waits for the operator',
+  )
 })
 
 t.test('a route has only healthy containers, and the port of their own file', async (t) => {

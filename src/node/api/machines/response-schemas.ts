@@ -19,6 +19,7 @@ const serviceOutcomeSchema = namedSchema('ServiceOutcome', 'What a loss does to 
   lossMs: Optional(integer('A failover loses the writes of at most this long.')),
   reason: Optional(string('Why a container is not replaced.')),
   hint: Optional(string('What would help.')),
+  isPending: Optional(boolean('The cluster is about to remove the reason.')),
   lacks: Optional(string('A service that stays down, and on which this one depends.')),
   brokenPromise: Optional(
     oneOf(['failover', 'replicas', 'host-name'], 'What the service has asked for in vain.'),
@@ -46,6 +47,34 @@ export const whatIfResponseSchema = namedSchema('WhatIfResponse', 'The predicted
   losses: list(lossSchema, 'One for each set of machines that fail together.'),
 })
 export type WhatIfResponse = Shape<typeof whatIfResponseSchema>
+
+export const siteLossSchema = namedSchema(
+  'SiteLoss',
+  'What is left if all machines are gone for good.',
+  {
+    survives: boolean(
+      'A backup elsewhere has all data that is not excluded, and no verification has failed.',
+    ),
+    restore: Optional(
+      Type.Object(
+        {
+          lossMs: integer('The time since the backup began.'),
+          lacks: strings(
+            'The data that it should have, and does not: `VOLUME`, or `SERVICE:PATH`.',
+          ),
+          excluded: strings('The data that it leaves out on purpose.'),
+          verifiedAgoMs: Optional(
+            integer('The time since a backup of its target was last read back.'),
+          ),
+          hasFailedVerification: boolean('The last attempt to read a backup back has failed.'),
+          isOnSite: boolean('The target is a directory on one of the machines.'),
+        },
+        { description: 'The newest backup of the best target. Absent if there is none.' },
+      ),
+    ),
+  },
+)
+export type SiteLoss = Shape<typeof siteLossSchema>
 
 export const forecastResponseSchema = namedSchema(
   'LossSummary',

@@ -1,10 +1,15 @@
 /** Predicts the loss of machines: see `core/what-if`. Limited tokens get no answer, because it depends on all units. */
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { predictRestore } from '../../../core/backups/restore-loss.ts'
+import { backupTargets } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { failureDomain, failureDomainLabel } from '../../../core/voters/domain.ts'
 import { predictLoss } from '../../../core/what-if/predict.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
+import { readDataUsers } from '../../backups/coverage.ts'
+import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { findImagesCall } from '../../what-if/calls.ts'
 import { readLoss, readLossFacts } from '../../what-if/facts.ts'
 import type { ApiContext } from '../context.ts'
@@ -12,6 +17,8 @@ import { permissionsOf, type Route, route } from '../route.ts'
 import { findMachine } from './find-machine.ts'
 import {
   forecastResponseSchema,
+  type SiteLoss,
+  siteLossSchema,
   type WhatIfResponse,
   whatIfResponseSchema,
 } from './response-schemas.ts'
@@ -25,6 +32,12 @@ const whatIfQuery = Type.Object({
       maxItems: namedMax,
       description:
         'The machines that fail together: names, ids, or labels as `KEY=VALUE`. By default, each ready machine and each failure domain fails in turn.',
+    }),
+  ),
+  drain: Type.Optional(
+    Type.Enum(['all', 'copied', 'none'], {
+      description:
+        'The machines are drained first, and these volumes move. `copied` are those with a standby copy.',
     }),
   ),
 })
@@ -45,7 +58,18 @@ export const whatIfRoutes = (context: ApiContext): Route[] => [
       querystring: whatIfQuery,
       responses: { 200: whatIfResponseSchema },
     },
-    handler: ({ query, client }) => answer(context, query.machine ?? [], client.disconnectSignal),
+    handler: ({ query, client }) => answer(context, query, client.disconnectSignal),
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/what-if/site',
+    access: 'read',
+    schema: {
+      operationId: 'predictSiteLoss',
+      summary: 'Says what a restore would lose if all machines were gone for good',
+      responses: { 200: siteLossSchema },
+    },
+    handler: () => answerForSite(context),
   }),
   route({
     method: 'GET',
@@ -69,7 +93,7 @@ export const whatIfRoutes = (context: ApiContext): Route[] => [
 
 async function answer(
   context: ApiContext,
-  named: readonly string[],
+  { machine: named = [], drain }: Type.Static<typeof whatIfQuery>,
   signal: AbortSignal,
 ): Promise<WhatIfResponse> {
   const slices = new TimeSlices(context.clock)
@@ -83,11 +107,28 @@ async function answer(
   const losses: WhatIfResponse['losses'][number][] = []
   for (const { name, machines } of named.length > 0 ? [together(named, all)] : inTurn(all)) {
     if (signal.aborted) throw new JangadaError('JGD_SHUTTING_DOWN', 'the request has ended')
-    const loss = await readLoss(context.blobs, facts, new Set(machines.map(({ id }) => id)))
+    const ids = new Set(machines.map(({ id }) => id))
+    const loss = drain
+      ? { machines: ids, blobs: new Set<string>(), drain }
+      : await readLoss(context.blobs, facts, ids)
     const prediction = await slices.runToEnd(predictLoss(facts, loss))
     losses.push({ name, machines: machines.map((each) => each.name), ...prediction })
   }
   return { survives: losses.every(({ survives }) => survives), losses }
+}
+
+async function answerForSite(context: ApiContext): Promise<SiteLoss> {
+  const records = await readClusterWithFiles(context, 'linearizable')
+  const targets = await listRecords(context.store, backupTargets, 'local')
+  const data = { volumes: records.volumes, users: await readDataUsers(context, records) }
+  const restore = predictRestore(
+    targets.map(({ value }) => value),
+    data,
+    context.clock.wallMs(),
+  )
+  if (restore === undefined) return { survives: false }
+  const { lacks, isOnSite, hasFailedVerification } = restore
+  return { survives: lacks.length === 0 && !isOnSite && !hasFailedVerification, restore }
 }
 
 function together(named: readonly string[], all: readonly MachineRecord[]): Question {

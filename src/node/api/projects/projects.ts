@@ -26,11 +26,12 @@ import type { DeploymentResponse, DeploymentWarning } from '../../workloads/type
 import {
   deploymentResponseSchema,
   projectInputsSchema,
-  projectStatusSchema,
-  projectsResponseSchema,
   projectSecretsSchema,
+  projectsResponseSchema,
+  projectStatusSchema,
   type RevisionResponse,
   revisionResponseSchema,
+  risksResponseSchema,
   serviceSchema,
 } from './response-schemas.ts'
 import { requireBlobStore } from './blobs.ts'
@@ -57,6 +58,7 @@ import { parseServiceFiles } from '../../workloads/projects/service-files.ts'
 import { listProjects, readInputs, readStatus, waitForStatus } from './reads.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { findNetworkWarnings } from '../../workloads/projects/network-warnings.ts'
+import { readRisks } from './risks.ts'
 
 const serviceNames = (description: string) =>
   Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectServicesMax, description })
@@ -179,8 +181,25 @@ const readRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
+const risksRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/v1/projects/:name/what-if',
+    access: 'deploy',
+    allowsLimitedTokens: 'project',
+    schema: {
+      operationId: 'getProjectRisks',
+      summary:
+        "Lists the project's services that the loss of one machine would take down, and all broken promises",
+      responses: { 200: risksResponseSchema },
+    },
+    handler: (request) =>
+      readRisks(context, permissionsOf(request.caller), requireProject(request)),
+  })
+
 export const projectRoutes = (context: ApiContext): Route[] => [
   ...readRoutes(context),
+  risksRoute(context),
   route({
     method: 'GET',
     url: '/v1/projects/:name/inputs',

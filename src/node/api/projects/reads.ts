@@ -46,7 +46,7 @@ import type {
   ProjectStatus,
 } from './response-schemas.ts'
 import { coversMachine, coversVolume } from '../../../core/trust/token-limits.ts'
-import { readAvailability } from './availability.ts'
+import { readHosts } from './hosts.ts'
 import { groupYielding } from '../../../base/concurrency/parts.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 
@@ -115,7 +115,7 @@ async function projectRow(
     const file = unit ? unitFileOf(unit) : scheduled.get(service)?.file
     return file ? [[service, file] as const] : []
   })
-  const availability = await readAvailability(context, records, new Map(files), scheduled)
+  const hosts = await readHosts(context, records, new Map(files))
   const services = statuses.map((row) => {
     const service = nameInProject(name, row.name)
     const {
@@ -128,7 +128,7 @@ async function projectRow(
       ...row,
       service,
       ports,
-      ...availability.get(service),
+      ...hosts.get(service),
       ...(schedule && { schedule }),
       ...(builtImageName !== undefined && { builtImageName }),
       ...(canary && { canaries: canary.replicas }),

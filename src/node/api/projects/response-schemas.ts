@@ -66,7 +66,6 @@ const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are depl
         ),
       ),
       schedule: Type.Optional(scheduleRowSchema),
-      tiedBy: Type.Optional(string('Why it cannot run elsewhere if its machine is lost.')),
     }),
     'The status of each service, including those that are being removed.',
   ),
@@ -221,3 +220,28 @@ export const blobExistsSchema = namedSchema('BlobExists', 'Whether the cluster h
 export const blobStoredSchema = namedSchema('BlobStored', 'The blob was stored.', {
   digest: string('Its SHA-256, in hex.'),
 })
+
+export const risksResponseSchema = namedSchema(
+  'RisksResponse',
+  'What the loss of one machine would take down.',
+  {
+    risks: list(
+      Type.Object({
+        service: string('The name of its template, or of its only unit.'),
+        isOwn: boolean(
+          'It belongs to the project. Other services are listed only for a broken promise.',
+        ),
+        breaksPromise: boolean(
+          'It has a failover, several replicas or a host name, and waiting does not help.',
+        ),
+        machine: Type.Optional(string('The name of the machine. Not for a limited token.')),
+        reason: Type.Optional(string('Why it would stay down. Not for a limited token.')),
+        hint: Type.Optional(string('What would help.')),
+      }),
+      'One for each service.',
+    ),
+    hidden: integer('How many services of others with a broken promise the token may not see.'),
+    isComplete: boolean('False if the cluster is too large to check each machine in this request.'),
+  },
+)
+export type RisksResponse = Shape<typeof risksResponseSchema>

@@ -31,6 +31,7 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { exitCodeOf } from './ps.ts'
+import { riskLines } from './risks.ts'
 import { withReplicas } from './scale.ts'
 import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
 import { exitOptions, runUntilExit, waitsForExit } from './until-exit.ts'
@@ -158,21 +159,17 @@ export const up = defineCommand({
     const isKnown = !plan.isSpread || current.machines.some(({ overlay }) => overlay !== undefined)
     const { machines } = isKnown ? current : await node.listMachines().catch(() => current)
     if (plan.isSpread) args.environment.stderr(encryptionWarnings(machines))
-    if (ready) args.environment.stderr(lastLines(ready, machines.length))
+    if (!ready) return
+    const hasChanged = response.services.some(({ change }) => change !== 'none')
+    if (hasChanged && machines.length > 1) args.environment.stderr(await riskLines(node, plan.name))
+    args.environment.stderr(urlLines(ready))
   },
 })
 
-/** What the loss of a machine would take down, unless the cluster has only one. Then the URLs. */
-function lastLines({ services }: ProjectRow, machines: number): readonly string[] {
-  const tied = services.filter(({ tiedBy }) => tiedBy !== undefined && machines > 1)
-  const notes = [...Map.groupBy(tied, ({ tiedBy }) => tiedBy)].map(
-    ([reason, all]) => `no failover for ${all.map(({ service }) => service).join(', ')}: ${reason}`,
-  )
-  const urls = services.flatMap(({ service, hosts = [] }) =>
+const urlLines = ({ services }: ProjectRow): readonly string[] =>
+  services.flatMap(({ service, hosts = [] }) =>
     hosts.map(({ url, certificate }) => `${service}: ${url} (${certificate.message})`),
   )
-  return [...notes, ...urls]
-}
 
 const orphanWarning = (name: string): string =>
   `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans`

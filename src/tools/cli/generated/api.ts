@@ -3025,8 +3025,6 @@ export interface ProjectRow {
     }[]
     /** A schedule with its next and last run. */
     schedule?: Schedule
-    /** Why it cannot run elsewhere if its machine is lost. */
-    tiedBy?: string
   }[]
   /** The networks of its units. */
   networks: readonly {
@@ -3594,6 +3592,29 @@ export interface RevisionResponse {
   }[]
 }
 
+/** What the loss of one machine would take down. */
+export interface RisksResponse {
+  /** One for each service. */
+  risks: readonly {
+    /** The name of its template, or of its only unit. */
+    service: string
+    /** It belongs to the project. Other services are listed only for a broken promise. */
+    isOwn: boolean
+    /** It has a failover, several replicas or a host name, and waiting does not help. */
+    breaksPromise: boolean
+    /** The name of the machine. Not for a limited token. */
+    machine?: string
+    /** Why it would stay down. Not for a limited token. */
+    reason?: string
+    /** What would help. */
+    hint?: string
+  }[]
+  /** How many services of others with a broken promise the token may not see. */
+  hidden: number
+  /** False if the cluster is too large to check each machine in this request. */
+  isComplete: boolean
+}
+
 export interface RollBackProjectRequest {
   /**
    * The revision to restore. The default is the previous one.
@@ -3809,6 +3830,8 @@ export interface ServiceOutcome {
   reason?: string
   /** What would help. */
   hint?: string
+  /** The cluster is about to remove the reason. */
+  isPending?: boolean
   /** A service that stays down, and on which this one depends. */
   lacks?: string
   /** What the service has asked for in vain. */
@@ -4215,6 +4238,27 @@ export interface SilenceRow {
 export interface SilencesResponse {
   /** The one that ends first comes first. */
   silences: readonly SilenceRow[]
+}
+
+/** What is left if all machines are gone for good. */
+export interface SiteLoss {
+  /** A backup elsewhere has all data that is not excluded, and no verification has failed. */
+  survives: boolean
+  /** The newest backup of the best target. Absent if there is none. */
+  restore?: {
+    /** The time since the backup began. */
+    lossMs: number
+    /** The data that it should have, and does not: `VOLUME`, or `SERVICE:PATH`. */
+    lacks: readonly string[]
+    /** The data that it leaves out on purpose. */
+    excluded: readonly string[]
+    /** The time since a backup of its target was last read back. */
+    verifiedAgoMs?: number
+    /** The last attempt to read a backup back has failed. */
+    hasFailedVerification: boolean
+    /** The target is a directory on one of the machines. */
+    isOnSite: boolean
+  }
 }
 
 /** False when the response is current; otherwise its age. */
@@ -5626,9 +5670,16 @@ export abstract class Operations {
        * @maxItems 64
        */
       machine?: readonly string[]
+      /** The machines are drained first, and these volumes move. `copied` are those with a standby copy. */
+      drain?: 'all' | 'copied' | 'none'
     }>,
   ): Promise<WhatIfResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/what-if`, query })
+  }
+
+  /** Says what a restore would lose if all machines were gone for good. */
+  predictSiteLoss(): Promise<SiteLoss> {
+    return this.requestJson({ method: 'GET', path: `/v1/what-if/site` })
   }
 
   /** The leader's last prediction for the loss of any one machine. */
@@ -5956,6 +6007,14 @@ export abstract class Operations {
       method: 'GET',
       path: `/v1/projects/${encodeURIComponent(name)}/status`,
       query,
+    })
+  }
+
+  /** Lists the project's services that the loss of one machine would take down, and all broken promises. */
+  getProjectRisks(name: string): Promise<RisksResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/projects/${encodeURIComponent(name)}/what-if`,
     })
   }
 

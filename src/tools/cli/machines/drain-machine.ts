@@ -15,6 +15,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'
 import { awaitUnits, isRunning, phaseText } from '../volumes/operation.ts'
 import { announceMoves, volumesOn, whyVolumeStays } from './drain-volumes.ts'
+import { printPrediction } from './what-if.ts'
 
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
@@ -43,9 +44,11 @@ export async function requestDrain(
   { leaves = false } = {},
 ): Promise<Drain> {
   const { deadline: deadlineMs, 'keep-volumes': keepsVolumes = false } = args
+  const volumes = keepsVolumes ? 'none' : 'all'
+  await printPrediction(args, { machine: [machine], drain: volumes })
   const restarting = keepsVolumes ? [] : await announceMoves(args, machine)
   const { id, name } = await openNode(args).drainMachine(machine, {
-    volumes: keepsVolumes ? 'none' : 'all',
+    volumes,
     ...(deadlineMs === undefined ? {} : { deadlineMs }),
     ...(leaves && { leaves }),
   })

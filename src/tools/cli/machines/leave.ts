@@ -14,6 +14,7 @@ import { volumesText } from '../volumes/operation.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
 import { drainVolumeOptions } from './drain-volumes.ts'
 import { machinePositional } from './machine-positional.ts'
+import { printPrediction } from './what-if.ts'
 
 const pollMs = 500
 /**
@@ -82,6 +83,7 @@ async function drainAndRemove(
       return
     }
   }
+  if (force) await printPrediction(args, { machine: [machine] })
   // Read the volumes before the machine leaves, because its node may be the one that answers these requests.
   const { volumes } = await node.listVolumes()
   environment.stderr(abandonedLines(volumes, machine))

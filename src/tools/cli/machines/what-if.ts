@@ -1,8 +1,9 @@
 import { assertNever } from '../../../base/assert.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
-import type { WhatIfResponse } from '../../../node/api/machines/response-schemas.ts'
-import { defineCommand } from '../command.ts'
-import { countText } from '../format.ts'
+import type { SiteLoss, WhatIfResponse } from '../../../node/api/machines/response-schemas.ts'
+import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
+import { countText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
@@ -32,11 +33,18 @@ export const whatIf = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('machine', optionalWords('Machines that fail together, or a label as KEY=VALUE'))
-      .options(tableOptions)
+      .options({
+        site: {
+          type: 'boolean',
+          describe: 'Say what a restore would lose if all machines were gone for good',
+        },
+        ...tableOptions,
+      })
       .example([
         ['$0 machine what-if', ''],
         ['$0 machine what-if n2', ''],
         ['$0 machine what-if rack=a', ''],
+        ['$0 machine what-if --site', ''],
       ])
       .epilogue(
         'Nothing is changed. Without a machine, it checks each machine and each failure domain. The exit ' +
@@ -44,6 +52,9 @@ export const whatIf = defineCommand({
       ),
   handler: async (args) => {
     const { environment, machine, json, setExitCode } = args
+    if (args.site && machine.length > 0)
+      throw usageError('--site means all machines, so it takes no names')
+    if (args.site) return printSiteLoss(args)
     const response = await openNode(args).predictLosses({ machine: [...machine] })
     if (json) printJson(environment, response)
     else if (machine.length === 0) printOverview(args, response)
@@ -51,6 +62,54 @@ export const whatIf = defineCommand({
     if (!response.survives) setExitCode(doesNotSurviveCode)
   },
 })
+
+async function printSiteLoss(args: GlobalArguments): Promise<void> {
+  const response = await openNode(args).predictSiteLoss()
+  if (args.json) printJson(args.environment, response)
+  else args.environment.printLines(siteLines(response))
+  if (!response.survives) args.setExitCode(doesNotSurviveCode)
+}
+
+function siteLines({ survives, restore }: SiteLoss): string[] {
+  if (restore === undefined)
+    return ['There is no backup, so all data would be lost.', 'next: jangada docs backup']
+  const { lossMs, lacks, excluded, verifiedAgoMs, hasFailedVerification, isOnSite } = restore
+  const lines = [`A restore would lose the changes of the last ${durationText(lossMs)}.`]
+  if (lacks.length > 0) lines.push(`The backup lacks ${lacks.join(', ')}.`)
+  if (excluded.length > 0) lines.push(`It leaves out ${excluded.join(', ')} on purpose.`)
+  if (isOnSite)
+    lines.push('It is in a directory of one of the machines, and may be lost with them.')
+  if (hasFailedVerification) lines.push('The last attempt to read it back has failed.')
+  else if (verifiedAgoMs === undefined) lines.push('No backup has been read back yet.')
+  else lines.push(`A backup was last read back ${durationText(verifiedAgoMs)} ago.`)
+  return survives ? lines : [...lines, 'next: jangada backup ls']
+}
+
+/**
+ * Before a command takes machines away, says what happens without them. Without `machine`, they go in turn. A prediction
+ * that fails does not keep the command from its work, which reports a wrong name or a missing quorum itself.
+ */
+export async function printPrediction(
+  args: GlobalArguments,
+  query: { readonly machine?: string[]; readonly drain?: 'all' | 'copied' | 'none' },
+): Promise<void> {
+  if (args.json) return
+  const response = await openNode(args)
+    .predictLosses(query)
+    .catch((error: unknown) => {
+      if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
+    })
+  for (const loss of response?.losses ?? []) {
+    if (loss.survives && loss.services.length + loss.addresses.length === 0) continue
+    const title = `Without ${listNames(loss.machines)}:`
+    if (query.machine === undefined) {
+      if (!loss.survives) args.environment.stderr([`${title} ${summarize(loss)}`])
+      continue
+    }
+    const lines = loss.services.map((each) => `  ${each.service} ${describeService(each)}`)
+    args.environment.stderr([title, ...lines, `  ${describeCluster(loss)}`])
+  }
+}
 
 function printOverview(args: TableArguments, { losses }: WhatIfResponse): void {
   printTable(args, lossColumns, losses)
@@ -62,18 +121,20 @@ function printOverview(args: TableArguments, { losses }: WhatIfResponse): void {
   ])
 }
 
-function printLoss(args: TableArguments, { services, keepsQuorum, addresses, woken }: Loss): void {
-  if (services.length > 0) printTable(args, serviceColumns, services)
-  if (!args.legend) return
-  const sentences = [
+function printLoss(args: TableArguments, loss: Loss): void {
+  if (loss.services.length > 0) printTable(args, serviceColumns, loss.services)
+  if (args.legend) args.environment.printLines([describeCluster(loss)])
+}
+
+function describeCluster({ services, keepsQuorum, addresses, woken }: Loss): string {
+  return [
     ...(services.length === 0 ? ['No service is affected.'] : []),
     keepsQuorum ? 'The quorum holds.' : 'The quorum is lost.',
     ...addresses.map(({ address, to }) =>
       to === undefined ? `No machine takes ${address}.` : `${address} moves to ${to}.`,
     ),
     ...(woken.length > 0 ? [`${listNames(woken)} must boot first.`] : []),
-  ]
-  args.environment.printLines([sentences.join(' ')])
+  ].join(' ')
 }
 
 function summarize({ survives, keepsQuorum, services, addresses }: Loss): string {
@@ -102,10 +163,14 @@ function describeService(service: Service): string {
 }
 
 function describeOutcome(service: Service): string {
-  const { outcome, containers, replaced, to, afterMs = 0, lossMs, reason, lacks } = service
+  const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks } = service
   const loss =
     lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
-  const arrival = `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
+  // A drain has no fixed times, and they decide which machine gets a unit.
+  const arrival =
+    afterMs === undefined
+      ? 'another machine'
+      : `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
   switch (outcome) {
     case 'serves': {
       const keeps = lacks === undefined ? 'keeps serving' : 'keeps running'

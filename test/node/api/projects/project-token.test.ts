@@ -144,7 +144,10 @@ t.test('it neither sees nor changes other projects and units', async (t) => {
       end ? 'POST' : 'PUT',
       `projects/shop-admin${end}`,
     ]),
-    ...['/revision', '/status', '/inputs'].map((end) => ['GET', `projects/shop-admin${end}`]),
+    ...['/revision', '/status', '/inputs', '/what-if'].map((end) => [
+      'GET',
+      `projects/shop-admin${end}`,
+    ]),
     ['GET', 'projects?name=shop-admin'],
     ['DELETE', 'projects/shop-admin'],
     ['GET', 'units/shop-admin-web@1.service'],
