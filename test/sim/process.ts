@@ -347,7 +347,10 @@ export class SimulatedProcess {
         metadata: machine.metadata,
         durable: system?.hasDisk ?? true,
         hasSystemd: true,
-        ...(system?.isInstalled === false && { rootImage: system.rootImage, imageId: system.imageId }),
+        ...(system?.isInstalled === false && {
+          rootImage: system.rootImage,
+          imageId: system.imageId,
+        }),
         ...(imageDate !== undefined && { imageDate }),
         ...(system?.hasDisk === true && !system.isInstalled && { hasBootSlot: true }),
         version: program?.version ?? version,

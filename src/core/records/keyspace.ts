@@ -61,7 +61,12 @@ import {
   networkMemberSchema,
   overlaySubnetSchema,
 } from './schemas/overlay.ts'
-import { rebootSchema, storedBinariesSchema, upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
+import {
+  rebootSchema,
+  storedBinariesSchema,
+  upgradedSchema,
+  upgradeSchema,
+} from './schemas/upgrade.ts'
 import { revisionSchema, serviceSchema, serviceStatusSchema } from './schemas/service.ts'
 import { volumeOperationSchema, volumeSetSchema, volumeStoreSchema } from './schemas/volume.ts'
 

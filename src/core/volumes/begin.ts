@@ -250,7 +250,10 @@ function chooseTarget(
   const steady = holders.filter(
     ({ machine }) => !conditionOf(situation.machine(machine), 'Flapping'),
   )
-  const ranked = request.kind === 'failover' ? holders : [...joining, ...rebootedFirst(steady, situation), ...candidates]
+  const ranked =
+    request.kind === 'failover'
+      ? holders
+      : [...joining, ...rebootedFirst(steady, situation), ...candidates]
   const options = ranked.filter(
     ({ machine }) => machine !== owner && machine === (named ?? machine),
   )

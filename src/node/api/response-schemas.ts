@@ -330,7 +330,9 @@ export const drainSchema = nullable(
     deadlineMs: Type.Optional(time('Units wait for their replacements until this time.')),
     jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
     volumes: Type.Optional(oneOf(['all', 'none'], 'By default, only volumes with a copy move.')),
-    byUpgrade: flag('An upgrade or a rolling reboot started the drain, and will undrain the machine.'),
+    byUpgrade: flag(
+      'An upgrade or a rolling reboot started the drain, and will undrain the machine.',
+    ),
   }),
   { description: 'Null if the machine is not draining.' },
 )

@@ -116,7 +116,9 @@ export async function findUnmovableUnits(
 /** The units that are healthy on the machine, and are meant to keep running. */
 export const healthyUnitsOn = (records: ClusterRecords, machine: string): string[] =>
   records.placements.flatMap(({ value }) =>
-    value.machine === machine && isLasting(records.units.get(value.unit)) && isHealthy(records, value)
+    value.machine === machine &&
+    isLasting(records.units.get(value.unit)) &&
+    isHealthy(records, value)
       ? value.unit
       : [],
   )

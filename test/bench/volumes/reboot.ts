@@ -54,7 +54,12 @@ export async function benchReboot(
     singleFigure('machine reboot --all: no writes for', 's', seconds(own)),
     singleFigure('three drains: stops', '', count(manual)),
     singleFigure('three drains: no writes for', 's', seconds(manual)),
-    singleFigure('time without writes: ratio to three drains', 'x', seconds(own) / seconds(manual), 0.5),
+    singleFigure(
+      'time without writes: ratio to three drains',
+      'x',
+      seconds(own) / seconds(manual),
+      0.5,
+    ),
   ]
 }
 
@@ -124,7 +129,9 @@ async function rebootByHand(rack: Rack): Promise<void> {
     await waitForStatus(rack, 'n1', 'all machines are ready', ({ machines }) =>
       machines.every(({ status }) => status === 'ready'),
     )
-    await waitFor(rack, `${host} is undrained`, () => jangada(rack, 'n1', 'machine', 'undrain', host))
+    await waitFor(rack, `${host} is undrained`, () =>
+      jangada(rack, 'n1', 'machine', 'undrain', host),
+    )
     await waitForCopy(rack, volume)
   }
 }

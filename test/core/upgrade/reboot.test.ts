@@ -1,6 +1,11 @@
 import t from 'tap'
 import type { RebootRecord } from '../../../src/core/records/schemas/upgrade.ts'
-import { cancelReboot, nextToReboot, resumeReboot, startReboot } from '../../../src/core/upgrade/reboot.ts'
+import {
+  cancelReboot,
+  nextToReboot,
+  resumeReboot,
+  startReboot,
+} from '../../../src/core/upgrade/reboot.ts'
 
 const ids = ['a', 'b', 'c', 'd']
 const machines = ids.map((id) => ({ id, name: id, role: id === 'a' ? 'leader' : 'voter' }) as const)

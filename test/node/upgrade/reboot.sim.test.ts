@@ -4,9 +4,27 @@ import { reboots } from '../../../src/core/records/keyspace.ts'
 import { rebootMsMax } from '../../../src/core/upgrade/turn.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
-import { oldImage, startCluster, startUpgrade, systemOf, waitFor } from '../../sim/helpers/image-upgrade-helpers.ts'
-import { machinesRunning, request, startUnit, unitFile, waitUntilUnitsRunExactlyOnce } from '../../sim/helpers/unit-helpers.ts'
-import { ownerOf, setOf, until, untilCopied, untilWritten } from '../../sim/helpers/volume-helpers.ts'
+import {
+  oldImage,
+  startCluster,
+  startUpgrade,
+  systemOf,
+  waitFor,
+} from '../../sim/helpers/image-upgrade-helpers.ts'
+import {
+  machinesRunning,
+  request,
+  startUnit,
+  unitFile,
+  waitUntilUnitsRunExactlyOnce,
+} from '../../sim/helpers/unit-helpers.ts'
+import {
+  ownerOf,
+  setOf,
+  until,
+  untilCopied,
+  untilWritten,
+} from '../../sim/helpers/volume-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { SimulatedSystem } from '../../sim/ports/running-system.ts'
 
@@ -25,18 +43,25 @@ const recordOf = ({ records }: SimulatedCluster) => {
   const item = records.get(reboots.key('current'))
   return item && reboots.read(item)?.value
 }
-const rebootCounts = ({ machines }: SimulatedCluster) => machines.map((each) => systemOf(each).reboots)
-const drained = ({ records }: SimulatedCluster) => records.machines.values.flatMap(({ name, drain }) => (drain ? name : []))
+const rebootCounts = ({ machines }: SimulatedCluster) =>
+  machines.map((each) => systemOf(each).reboots)
+const drained = ({ records }: SimulatedCluster) =>
+  records.machines.values.flatMap(({ name, drain }) => (drain ? name : []))
 const start = (cluster: SimulatedCluster, machines = cluster.machines) =>
   request(cluster, 'POST', '/v1/reboot', { machines: machines.map(({ name }) => name) })
 
 const untilDone = (cluster: SimulatedCluster, check = (): void => undefined) =>
-  until(cluster, 'the reboot is done', () => {
-    if (cluster.machines.filter(({ hasPower }) => !hasPower).length > 1)
-      throw new Error('two machines are off')
-    check()
-    return recordOf(cluster)?.state === 'done'
-  }, 180_000)
+  until(
+    cluster,
+    'the reboot is done',
+    () => {
+      if (cluster.machines.filter(({ hasPower }) => !hasPower).length > 1)
+        throw new Error('two machines are off')
+      check()
+      return recordOf(cluster)?.state === 'done'
+    },
+    180_000,
+  )
 
 const healthyAfterSeconds = 6
 const slowCheck = `--health-cmd "sleep ${healthyAfterSeconds}; true"`
@@ -69,7 +94,10 @@ t.test('a reboot of all machines moves a database once, and a plain volume never
   const [move = '', ...others] = (await eventMessages(cluster, 'volume.finished')).slice(earlier)
   t.match(move, `volume data from ${owner.name} to ${standby!.name}`)
   t.same(others, [])
-  t.ok(Number(/(\d+) s$/.exec(move)?.[1]) > healthyAfterSeconds, 'the stop lasts until it is healthy')
+  t.ok(
+    Number(/(\d+) s$/.exec(move)?.[1]) > healthyAfterSeconds,
+    'the stop lasts until it is healthy',
+  )
   t.same(machinesRunning(cluster, 'wiki.service'), wiki)
   t.same(drained(cluster), [])
   t.same(await eventMessages(cluster, 'alert.firing'), [])
@@ -104,7 +132,11 @@ t.test('the next turn waits until the units of the last machine are healthy', as
   await startUnit(cluster, 'pinned.service', unitFile(`MachineID=${id}`, { flags: slowCheck }))
   await cluster.runFor(10_000)
   await start(cluster, workers)
-  await until(cluster, 'the second turn begins', () => recordOf(cluster)?.machine === workers[1]!.id)
+  await until(
+    cluster,
+    'the second turn begins',
+    () => recordOf(cluster)?.machine === workers[1]!.id,
+  )
   t.same(rebootCounts(cluster), [0, 1, 0])
   t.match(engine.running, [{ health: { status: 'healthy' } }])
 })
@@ -125,23 +157,26 @@ t.test("elections repeat no reboot, and an operator's drain stays", async (t) =>
   t.same(drained(cluster), ['m2'])
 })
 
-t.test('a machine that does not return stops the reboot, until an operator resumes it', async (t) => {
-  const cluster = await startInstalled(6, 3, 1)
-  systemOf(cluster.machines[1]!).staysOff = true
-  await start(cluster, cluster.machines.slice(1))
-  await cluster.runFor(rebootMsMax + 20_000)
-  t.equal(recordOf(cluster)?.state, 'failed')
-  t.match(await eventMessages(cluster, 'machine.reboot-failed'), {
-    length: 1,
-    0: /m2 is not back from its reboot after 15 minutes. Next: .*--resume/,
-  })
-  t.same(rebootCounts(cluster), [0, 1, 0])
-  await request(cluster, 'POST', '/v1/reboot/resume')
-  await until(cluster, 'the reboot is done', () => recordOf(cluster)?.state === 'done')
-  t.same(rebootCounts(cluster), [0, 1, 1])
-  t.match(recordOf(cluster)?.skipped, [{ reason: 'it has not come back' }])
-  t.same(drained(cluster), [])
-})
+t.test(
+  'a machine that does not return stops the reboot, until an operator resumes it',
+  async (t) => {
+    const cluster = await startInstalled(6, 3, 1)
+    systemOf(cluster.machines[1]!).staysOff = true
+    await start(cluster, cluster.machines.slice(1))
+    await cluster.runFor(rebootMsMax + 20_000)
+    t.equal(recordOf(cluster)?.state, 'failed')
+    t.match(await eventMessages(cluster, 'machine.reboot-failed'), {
+      length: 1,
+      0: /m2 is not back from its reboot after 15 minutes. Next: .*--resume/,
+    })
+    t.same(rebootCounts(cluster), [0, 1, 0])
+    await request(cluster, 'POST', '/v1/reboot/resume')
+    await until(cluster, 'the reboot is done', () => recordOf(cluster)?.state === 'done')
+    t.same(rebootCounts(cluster), [0, 1, 1])
+    t.match(recordOf(cluster)?.skipped, [{ reason: 'it has not come back' }])
+    t.same(drained(cluster), [])
+  },
+)
 
 t.test('no voter reboots while another one is lost', async (t) => {
   const cluster = await startInstalled(7)
@@ -159,7 +194,9 @@ t.test('a cancelled reboot ends its drain', async (t) => {
   await waitUntilUnitsRunExactlyOnce(cluster, 'needed.service')
   await start(cluster)
   await request(cluster, 'POST', '/v1/reboot/resume')
-  await until(cluster, 'the unit holds the reboot up', () => recordOf(cluster)?.reason.includes('MinAvailable'))
+  await until(cluster, 'the unit holds the reboot up', () =>
+    recordOf(cluster)?.reason.includes('MinAvailable'),
+  )
   t.same(drained(cluster), ['m1'])
   await request(cluster, 'POST', '/v1/reboot/cancel')
   await untilDone(cluster)
@@ -179,7 +216,10 @@ t.test('a reboot and an upgrade exclude each other, and the rollback stays possi
   await t.rejects(startUpgrade(cluster), /reboot is in progress/)
   await t.rejects(request(cluster, 'POST', '/v1/upgrade/back'), /reboot is in progress/)
   await untilDone(cluster)
-  t.same(netbooted.map((each) => systemOf(each).reboots), [2, 0])
+  t.same(
+    netbooted.map((each) => systemOf(each).reboots),
+    [2, 0],
+  )
   t.match(recordOf(cluster)?.skipped, [{ reason: /must admit it/ }])
   await t.resolves(request(cluster, 'POST', '/v1/upgrade/back'))
 })

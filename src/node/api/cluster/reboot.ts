@@ -2,10 +2,20 @@
 import * as Type from 'typebox'
 import { reboots, upgrades } from '../../../core/records/keyspace.ts'
 import type { RebootRecord } from '../../../core/records/schemas/upgrade.ts'
-import { cancelReboot, type RebootSituation, resumeReboot, startReboot } from '../../../core/upgrade/reboot.ts'
+import {
+  cancelReboot,
+  type RebootSituation,
+  resumeReboot,
+  startReboot,
+} from '../../../core/upgrade/reboot.ts'
 import { type ClusterRecords, noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { commitAndAwaitApplied, readRecord, timeSlicedReader, unchanged } from '../../cluster-state/record-access.ts'
+import {
+  commitAndAwaitApplied,
+  readRecord,
+  timeSlicedReader,
+  unchanged,
+} from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { type RebootResponse, rebootResponseSchema } from '../operation-response-schemas.ts'
@@ -46,7 +56,9 @@ export const rebootRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ body }) => {
       const cluster = await readMachines(context)
-      const ids = body.machines.map((each) => (cluster.machines.get(each) ?? findMachine(cluster, each)).id)
+      const ids = body.machines.map(
+        (each) => (cluster.machines.get(each) ?? findMachine(cluster, each)).id,
+      )
       return changeReboot(context, 'started', (situation) => startReboot(situation, ids))
     },
   }),
@@ -83,12 +95,17 @@ function changeReboot(
     const reboot = await readRecord(store, reboots, 'current')
     const upgrade = await readRecord(store, upgrades, 'current')
     const cluster = await readMachines(context)
-    const lost = [...cluster.machines.values()].flatMap(({ id, status }) => status === 'lost' ? id : [])
+    const lost = [...cluster.machines.values()].flatMap(({ id, status }) =>
+      status === 'lost' ? id : [],
+    )
     const record = decide({ reboot: reboot?.value, upgrade: upgrade?.value, lost })
     const message = `a rolling reboot was ${verb}`
     return {
       value: toResponse(record, cluster),
-      compare: [unchanged(reboots.key('current'), reboot), unchanged(upgrades.key('current'), upgrade)],
+      compare: [
+        unchanged(reboots.key('current'), reboot),
+        unchanged(upgrades.key('current'), upgrade),
+      ],
       then: [
         reboots.put(record, 'current'),
         putEvent(context, { kind: 'machine.reboot-changed', severity: 'info', message }),
@@ -101,7 +118,11 @@ type Row = RebootResponse['machines'][number]
 
 function toResponse(reboot: RebootRecord, { machines }: ClusterRecords): RebootResponse {
   const { reason, isCancelled, machine, turn, rebooted, skipped, waiting } = reboot
-  const row = (id: string, state: Row['state']): Row => ({ id, name: machines.get(id)?.name ?? id, state })
+  const row = (id: string, state: Row['state']): Row => ({
+    id,
+    name: machines.get(id)?.name ?? id,
+    state,
+  })
   const current = turn?.stage === 'reboot' ? 'rebooting' : 'draining'
   return {
     reboot: { state: reboot.state, reason, ...(isCancelled && { isCancelled }) },

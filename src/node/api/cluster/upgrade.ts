@@ -425,7 +425,11 @@ async function changeUpgrade(
     const renames = versions?.rename(renamesForRollback(value, versions.manifests))
     return {
       value,
-      compare: [unchanged(upgrades.key('current'), stored), unchanged(reboots.key('current'), reboot), ...(renames?.compare ?? [])],
+      compare: [
+        unchanged(upgrades.key('current'), stored),
+        unchanged(reboots.key('current'), reboot),
+        ...(renames?.compare ?? []),
+      ],
       then: [
         ...(renames?.operations ?? []),
         upgrades.put(value, 'current'),

@@ -18,4 +18,3 @@ export class ObstacleTimer {
     this.#obstacle = undefined
   }
 }
-

@@ -3,9 +3,19 @@ import { cutText } from '../../../base/text/text.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import { machines, reboots } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import { awaitedUnitsMax, type RebootRecord, type Turn } from '../../../core/records/schemas/upgrade.ts'
+import {
+  awaitedUnitsMax,
+  type RebootRecord,
+  type Turn,
+} from '../../../core/records/schemas/upgrade.ts'
 import { findRebootObstacle } from '../../../core/upgrade/next-step.ts'
-import { nextToReboot, resumeOrCancel, skipMachine, whyAbsent, withoutTurn } from '../../../core/upgrade/reboot.ts'
+import {
+  nextToReboot,
+  resumeOrCancel,
+  skipMachine,
+  whyAbsent,
+  withoutTurn,
+} from '../../../core/upgrade/reboot.ts'
 import { rebootMsMax } from '../../../core/upgrade/turn.ts'
 import { findLaggingSet } from '../../../core/volumes/copies.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'
@@ -33,7 +43,11 @@ export class RollingReboot {
   #back: { readonly key: string; readonly sinceMs: number } | undefined
 
   /** `readMachines` resolves with no machines until the records are read. */
-  constructor(options: TurnStepsOptions, steps: TurnSteps, readMachines: CurrentTurn['readMachines']) {
+  constructor(
+    options: TurnStepsOptions,
+    steps: TurnSteps,
+    readMachines: CurrentTurn['readMachines'],
+  ) {
     this.#options = options
     this.#steps = steps
     this.#readMachines = readMachines
@@ -43,7 +57,8 @@ export class RollingReboot {
     const known = await this.#readMachines()
     if (known.all.length === 0 || (await this.#cleanUp(reboot, known))) return true
     const { machine, turn, waiting, isCancelled } = reboot.value
-    if (machine !== undefined && turn !== undefined) return this.#continueTurn(reboot, machine, turn)
+    if (machine !== undefined && turn !== undefined)
+      return this.#continueTurn(reboot, machine, turn)
     if (isCancelled) return this.#finish(reboot)
     if (machine !== undefined) return this.#awaitHealth(reboot, machine)
     return waiting.length === 0 ? this.#finish(reboot) : this.#beginTurn(reboot, known)
@@ -92,12 +107,14 @@ export class RollingReboot {
       change: undefined,
       readMachines: this.#readMachines,
       // In the next stage, the machine itself stops the units that have stayed.
-      findUnfinishedWork: async () => turn.stage === 'drain' ? (await this.#findUnhealthy(reboot, id)).unit : undefined,
+      findUnfinishedWork: async () =>
+        turn.stage === 'drain' ? (await this.#findUnhealthy(reboot, id)).unit : undefined,
     })
     if (outcome.kind === 'wait') return this.#wait(reboot, outcome.why, outcome)
     if (outcome.kind === 'fail') return this.#fail(reboot, id, outcome.reason)
     const { turn: _turn, ...record } = { ...reboot.value, reason: '' }
-    if (outcome.turn !== undefined) return this.#write(reboot, { ...record, turn: outcome.turn }, outcome)
+    if (outcome.turn !== undefined)
+      return this.#write(reboot, { ...record, turn: outcome.turn }, outcome)
     // The drain silences the alert about an old copy. But a unit that is down may need the end of the drain.
     const { unit, copy } = await this.#findUnhealthy(reboot, id)
     if (unit === undefined && copy !== undefined && this.#backForMs(reboot) < catchUpMsMax)
@@ -122,7 +139,9 @@ export class RollingReboot {
     const volume = findLaggingSet(sets, id, model.machines)?.volumes[0]
     return {
       unit: unit && `${unit} is not healthy`,
-      copy: volume && `the copy of volume ${volume} on ${cluster.machines.get(id)?.name} is not current`,
+      copy:
+        volume &&
+        `the copy of volume ${volume} on ${cluster.machines.get(id)?.name} is not current`,
     }
   }
 
@@ -139,7 +158,11 @@ export class RollingReboot {
     const nowMs = this.#options.context.clock.monotonicMs()
     if (this.#obstacleTimer.shouldReport(`${value.attempt} ${why}`, nowMs) && !hasLimit) {
       const message = `the rolling reboot waits: ${why}. Next: correct this, or run ${resumeOrCancel}`
-      await this.#announce(reboot, value, { kind: 'machine.reboot-waiting', severity: 'warning', message })
+      await this.#announce(reboot, value, {
+        kind: 'machine.reboot-waiting',
+        severity: 'warning',
+        message,
+      })
     } else if (value.reason !== reboot.value.reason) await this.#write(reboot, value)
     return false
   }
@@ -159,7 +182,11 @@ export class RollingReboot {
     const value = { ...withoutTurn(reboot.value), state: 'done' } as const
     const { rebooted, skipped, waiting } = value
     const message = `the rolling reboot has ended: ${rebooted.length} rebooted, ${skipped.length + waiting.length} left out`
-    return this.#announce(reboot, value, { kind: 'machine.reboot-changed', severity: 'info', message })
+    return this.#announce(reboot, value, {
+      kind: 'machine.reboot-changed',
+      severity: 'info',
+      message,
+    })
   }
 
   #announce(reboot: Reboot, value: RebootRecord, event: NewEvent): Promise<boolean> {

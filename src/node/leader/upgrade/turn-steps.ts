@@ -11,7 +11,13 @@ import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { countBootDrives } from '../../../core/disks/boot-drives.ts'
 import { bootsFromNetwork } from '../../../core/power/stays-on.ts'
 import type { EventKind } from '../../../core/records/event-kinds.ts'
-import { bootFiles, machines, placements, reboots, upgrades } from '../../../core/records/keyspace.ts'
+import {
+  bootFiles,
+  machines,
+  placements,
+  reboots,
+  upgrades,
+} from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
@@ -108,7 +114,9 @@ export class TurnSteps {
     const machine = stored.value
     const mayReboot = report !== undefined && machine.bootId === bootId
     const drainObstacle =
-      mayReboot && machine.drain !== undefined ? await this.#findDrainObstacle(current, machine) : undefined
+      mayReboot && machine.drain !== undefined
+        ? await this.#findDrainObstacle(current, machine)
+        : undefined
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
@@ -162,7 +170,7 @@ export class TurnSteps {
         const units = step.units.slice(0, awaitedUnitsMax)
         const turn = { stage: 'reboot', bootId: step.bootId, units } as const
         const kind = current.change === undefined ? 'machine.reboot' : 'upgrade.reboot'
-const event = this.#event(stored.value, kind, `reboots${withImage}`)
+        const event = this.#event(stored.value, kind, `reboots${withImage}`)
         return {
           kind: 'write',
           turn,
@@ -200,7 +208,10 @@ const event = this.#event(stored.value, kind, `reboots${withImage}`)
   /** Does nothing if an operator has changed the record meanwhile, or if another member leads. */
   async #requestReboot(current: CurrentTurn, bootId: string): Promise<void> {
     const { context, leaderTerm } = this.#options
-    const latest = current.change === undefined ? await readRecord(context.store, reboots, 'current') : await readRecord(context.store, upgrades, 'current')
+    const latest =
+      current.change === undefined
+        ? await readRecord(context.store, reboots, 'current')
+        : await readRecord(context.store, upgrades, 'current')
     assertStillLeading(leaderTerm)
     if (latest?.modRevision !== current.progress.modRevision) return
     await this.#ask(current, { action: 'reboot', bootId })
@@ -226,7 +237,10 @@ const event = this.#event(stored.value, kind, `reboots${withImage}`)
     }
   }
 
-  async #findDrainObstacle(current: CurrentTurn, machine: MachineRecord): Promise<string | undefined> {
+  async #findDrainObstacle(
+    current: CurrentTurn,
+    machine: MachineRecord,
+  ): Promise<string | undefined> {
     const { context } = this.#options
     const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
     const { cluster, model } = await readVolumeModel(context)

@@ -16,7 +16,13 @@ import type {
   UpgradedRecord,
   UpgradeRecord,
 } from '../../../core/records/schemas/upgrade.ts'
-import { machines, members, reboots, upgradedMachines, upgrades } from '../../../core/records/keyspace.ts'
+import {
+  machines,
+  members,
+  reboots,
+  upgradedMachines,
+  upgrades,
+} from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { binaryFor } from '../../../core/upgrade/binaries.ts'
@@ -194,7 +200,9 @@ export class UpgradeController {
   }
 
   /** Undefined until the records are read. */
-  async #readMachines(upgrade: UpgradeRecord | undefined): Promise<readonly ImageMachine[] | undefined> {
+  async #readMachines(
+    upgrade: UpgradeRecord | undefined,
+  ): Promise<readonly ImageMachine[] | undefined> {
     const { context, leaderTerm, quorum } = this.#options
     if (this.#views === undefined) {
       this.#views = {

@@ -1207,7 +1207,7 @@ export interface Drain {
   jobsDeadlineMs?: number
   /** By default, only volumes with a copy move. */
   volumes?: 'all' | 'none'
-  /** An upgrade started the drain, and will undrain the machine. */
+  /** An upgrade or a rolling reboot started the drain, and will undrain the machine. */
   byUpgrade?: true
 }
 
@@ -3376,6 +3376,32 @@ export interface RebalanceResponse {
   }[]
 }
 
+/** The progress of a reboot. */
+export interface RebootResponse {
+  /** The last rolling reboot; null if there was none. */
+  reboot: {
+    /** `failed`: no more machines reboot until an operator resumes the reboot. */
+    state: 'running' | 'failed' | 'done'
+    /** No further machine begins its turn. */
+    isCancelled?: true
+    /**
+     * Why the reboot waits or has failed; empty while it makes progress.
+     * @maxLength 1024
+     */
+    reason: string
+  } | null
+  /** The machines that were requested. */
+  machines: readonly {
+    /** The id of the machine: 32 hex digits. */
+    id: string
+    /** The name of the machine. */
+    name: string
+    state: 'waiting' | 'draining' | 'rebooting' | 'rebooted' | 'skipped'
+    /** Why the machine is not rebooted. */
+    skipReason?: string
+  }[]
+}
+
 /** The receiver that was changed. */
 export interface ReceiverName {
   /** The name of the receiver. */
@@ -4315,6 +4341,15 @@ export interface StartProjectRequest {
    * @max 86400000
    */
   stopGraceMs?: number
+}
+
+export interface StartRebootRequest {
+  /**
+   * The names or ids of the machines. The leader chooses their order.
+   * @maxItems 4096
+   * @minItems 1
+   */
+  machines: readonly string[]
 }
 
 /** A new job. */
@@ -5651,6 +5686,26 @@ export abstract class Operations {
       method: 'POST',
       path: `/v1/machines/${encodeURIComponent(id)}/undrain`,
     })
+  }
+
+  /** The last rolling reboot. */
+  getReboot(): Promise<RebootResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/reboot` })
+  }
+
+  /** Drains and reboots machines, one after the other. */
+  startReboot(body: Loose<StartRebootRequest>): Promise<RebootResponse> {
+    return this.requestJson({ method: 'POST', path: `/v1/reboot`, body })
+  }
+
+  /** Continues a rolling reboot, without the machines that are lost. */
+  resumeReboot(): Promise<RebootResponse> {
+    return this.requestJson({ method: 'POST', path: `/v1/reboot/resume` })
+  }
+
+  /** Reboots no further machine. */
+  cancelReboot(): Promise<RebootResponse> {
+    return this.requestJson({ method: 'POST', path: `/v1/reboot/cancel` })
   }
 
   /** Removes a machine; repeat the request until isDone is true. */

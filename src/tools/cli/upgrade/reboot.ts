@@ -22,7 +22,8 @@ export const reboot = defineCommand({
         all: { type: 'boolean', describe: 'Reboot all machines' },
         resume: {
           type: 'boolean',
-          describe: 'Continue, without the lost machines, units and copies that the reboot waits for',
+          describe:
+            'Continue, without the lost machines, units and copies that the reboot waits for',
         },
         cancel: { type: 'boolean', describe: 'Reboot no further machine' },
         ...yesOption,
@@ -67,7 +68,9 @@ async function start(args: GlobalArguments, named: readonly string[]): Promise<R
     await printPrediction(args, { drain: 'copied' })
     const known = await node.listMachines()
     // A machine that is switched off boots anyway before it gets work.
-    machines = known.machines.flatMap(({ id, status }) => (['left', 'off'].includes(status) ? [] : id))
+    machines = known.machines.flatMap(({ id, status }) =>
+      ['left', 'off'].includes(status) ? [] : id,
+    )
   }
   if (!args.json) args.environment.stderr([`${countText(machines.length, 'machine')} will reboot`])
   await confirm(args)
@@ -75,7 +78,11 @@ async function start(args: GlobalArguments, named: readonly string[]): Promise<R
 }
 
 /** Prints each change, until the reboot ends. Resolves with the last response. */
-async function follow(args: GlobalArguments, first: RebootResponse, block: boolean): Promise<RebootResponse> {
+async function follow(
+  args: GlobalArguments,
+  first: RebootResponse,
+  block: boolean,
+): Promise<RebootResponse> {
   const { signal, sleep, printLines } = args.environment
   const node = openNode(args)
   let response = first
@@ -87,7 +94,11 @@ async function follow(args: GlobalArguments, first: RebootResponse, block: boole
     if (!block || response.reboot?.state !== 'running') break
     await sleep(pollMs)
     try {
-      response = await despiteOutage(args, () => node.getReboot(), (ms) => ms > silentMsMax)
+      response = await despiteOutage(
+        args,
+        () => node.getReboot(),
+        (ms) => ms > silentMsMax,
+      )
     } catch (error) {
       if (!signal.aborted) throw error
     }
