@@ -21,3 +21,9 @@ export const conditionOf = <Condition extends { readonly type: string }>(
   machine: { readonly conditions?: readonly Condition[] } | undefined,
   type: string,
 ): Condition | undefined => machine?.conditions?.find((each) => each.type === type)
+
+/**
+ * The time limit for a reboot. It is generous because a server's memory test can take minutes, and UEFI can spend five
+ * minutes trying to boot over the network.
+ */
+export const rebootMsMax = 15 * 60_000

@@ -8,17 +8,13 @@
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
 import { assertNever } from '../../base/assert.ts'
+import { rebootMsMax } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { Turn } from '../records/schemas/upgrade.ts'
 import { type ReleaseIdentity, runsImage } from './image-versions.ts'
 
 /** The upgrade fails if a machine is unresponsive for this long before it is asked to reboot. */
 export const silentMsMax = 120_000
-/**
- * The time limit for a reboot. It is generous because a server's memory test can take minutes, and UEFI can spend five
- * minutes trying to boot over the network.
- */
-export const rebootMsMax = 15 * 60_000
 
 /** A machine's response to the leader. */
 export interface MachineReport {

@@ -1,10 +1,9 @@
 /** Chooses the machines that keep copies of a set, and says how much a failover to one of them would lose. */
 import { totalLostMs } from '../../base/machines/losses.ts'
-import { conditionOf } from '../../base/machines/status.ts'
+import { conditionOf, rebootMsMax } from '../../base/machines/status.ts'
 import type { PoolFault, VolumeLoss } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
-import { rebootMsMax } from '../upgrade/turn.ts'
 import { newestFirst, parseSnapshotId } from './snapshots.ts'
 
 export interface Machines {

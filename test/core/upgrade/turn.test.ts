@@ -1,8 +1,8 @@
 import t from 'tap'
+import { rebootMsMax } from '../../../src/base/machines/status.ts'
 import {
   type MachineReport,
   nextTurnStep,
-  rebootMsMax,
   silentMsMax,
   type TurnFacts,
 } from '../../../src/core/upgrade/turn.ts'

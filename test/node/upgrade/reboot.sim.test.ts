@@ -1,7 +1,7 @@
 /** The leader drains and reboots machines one after the other, with the turns of an image upgrade. */
 import t from 'tap'
 import { reboots } from '../../../src/core/records/keyspace.ts'
-import { rebootMsMax } from '../../../src/core/upgrade/turn.ts'
+import { rebootMsMax } from '../../../src/base/machines/status.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
 import {

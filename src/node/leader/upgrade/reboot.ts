@@ -1,4 +1,5 @@
 /** The part of `UpgradeController` that drives a rolling reboot (`core/upgrade/reboot.ts`). */
+import { rebootMsMax } from '../../../base/machines/status.ts'
 import { cutText } from '../../../base/text/text.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import { machines, reboots } from '../../../core/records/keyspace.ts'
@@ -16,7 +17,6 @@ import {
   whyAbsent,
   withoutTurn,
 } from '../../../core/upgrade/reboot.ts'
-import { rebootMsMax } from '../../../core/upgrade/turn.ts'
 import { findLaggingSet } from '../../../core/volumes/copies.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'
 import { findUnhealthyUnit, healthyUnitsOn } from '../../cluster-state/drain-progress.ts'

@@ -1,3 +1,4 @@
+import { rebootMsMax } from '../../../base/machines/status.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { RebootResponse } from '../../../node/api/operation-response-schemas.ts'
 import { confirm } from '../cluster/prompt.ts'
@@ -9,8 +10,6 @@ import { optionalWords, yesOption } from '../options.ts'
 import { printJson } from '../output.ts'
 
 const pollMs = 500
-/** The node's own machine may be the one that reboots, and the leader gives it this long. */
-const silentMsMax = 15 * 60_000
 
 export const reboot = defineCommand({
   command: 'reboot [machine..]',
@@ -94,10 +93,11 @@ async function follow(
     if (!block || response.reboot?.state !== 'running') break
     await sleep(pollMs)
     try {
+      // The node's own machine may be the one that reboots.
       response = await despiteOutage(
         args,
         () => node.getReboot(),
-        (ms) => ms > silentMsMax,
+        (ms) => ms > rebootMsMax,
       )
     } catch (error) {
       if (!signal.aborted) throw error
