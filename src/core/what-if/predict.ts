@@ -34,7 +34,10 @@ export function* predictLoss(facts: LossFacts, loss: Loss): Generator<undefined,
   const after = yield* aftermathOf(facts, loss)
   const outcomes = new Map<string, ServiceOutcome>()
   for (const service of facts.services) {
-    const outcome = yield* outcomeOf(service, after)
+    const outcome =
+      service.scheduledAs === undefined
+        ? yield* outcomeOf(service, after)
+        : outcomeOfSchedule(service.scheduledAs, after)
     if (outcome !== undefined) outcomes.set(service.name, outcome)
     yield undefined
   }
@@ -119,6 +122,22 @@ function* outcomeOf(
     ...(lossMs !== undefined && { lossMs: Math.ceil(lossMs) }),
     ...(example && whyStranded(example, after)),
     ...(brokenPromise && { brokenPromise }),
+  }
+}
+
+/** Undefined if the next run finds its volumes. */
+function outcomeOfSchedule(user: string, after: Aftermath): ServiceOutcome | undefined {
+  const cause = after.rehearsal?.refusals.get(user)
+  if (cause === undefined) return undefined
+  return {
+    service: serviceOf(user),
+    outcome: 'down',
+    containers: 0,
+    stopped: 0,
+    replaced: 0,
+    to: [],
+    ...cause,
+    ...(after.withFailover.has(user) && { brokenPromise: 'failover' }),
   }
 }
 

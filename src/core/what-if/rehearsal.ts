@@ -44,14 +44,14 @@ export class Rehearsal {
   readonly lossMs = new Map<string, number>()
   /** By `machine/unit`. */
   readonly removals = new Map<string, UnplaceReason>()
+  /** By unit: why the volumes of its bundle stay on a lost machine. */
+  readonly refusals = new Map<string, Cause>()
   readonly woken: string[] = []
   readonly cluster: SchedulerState
   readonly #facts: LossFacts
   readonly #machines: ReadonlyMap<string, MachineRecord>
   readonly #snapshot: Snapshot
   readonly #planning: PlanningState
-  /** By unit: why the volumes of its bundle stay on a lost machine. */
-  readonly #refusals = new Map<string, Cause>()
   /** By unit: when it has certainly stopped on its lost machine. */
   readonly #fencedMs = new Map<string, number>()
   /** By their time. */
@@ -93,7 +93,7 @@ export class Rehearsal {
 
   /** For a unit that was on `from`, and ends up on no machine. */
   whyUnplaced(name: UnitName, from: string): Cause {
-    const refusal = this.#refusals.get(name)
+    const refusal = this.refusals.get(name)
     if (refusal !== undefined) return refusal
     const removal = this.removals.get(`${from}/${name}`)
     if (removal?.kind === 'preempted') return { reason: describeUnplace(removal) }
@@ -230,7 +230,7 @@ export class Rehearsal {
   }
 
   #refuse({ bundle }: Situation, cause: Cause): void {
-    for (const { name } of bundle.users) this.#refusals.set(name, cause)
+    for (const { name } of bundle.users) this.refusals.set(name, cause)
   }
 
   /** The units of the volumes are not wanted while these are locked. */

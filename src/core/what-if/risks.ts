@@ -1,5 +1,6 @@
 /** After a deployment: which of the project's services would stay down with one machine, and which promises are broken. */
 import { forEachYielding } from '../../base/concurrency/parts.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
 import { predictLoss } from './predict.ts'
 import type { LossFacts } from './types.ts'
 
@@ -20,16 +21,20 @@ interface Risks {
   readonly isComplete: boolean
 }
 
-export function* findRisks(facts: LossFacts, project: string): Generator<undefined, Risks> {
-  const ready = facts.machines.filter(({ status }) => status === 'ready')
-  const own = new Set(facts.services.flatMap((each) => (each.project === project ? each.name : [])))
-  const suspects = yield* suspectsOf(facts, own)
+/** `own` has the names of the project's services. */
+export function* findRisks(
+  facts: LossFacts,
+  own: ReadonlySet<string>,
+): Generator<undefined, Risks> {
+  const ready = new Map<string, MachineRecord>(
+    facts.machines.filter(({ status }) => status === 'ready').map((each) => [each.id, each]),
+  )
+  const suspects = (yield* suspectsOf(facts, own)).flatMap((id) => ready.get(id) ?? [])
   const affordable = Math.ceil(costMax / (facts.machines.length + facts.snapshot.units.length))
   const risks = new Map<string, Risk>()
-  for (const id of suspects.slice(0, affordable)) {
-    const machine = ready.find((each) => each.id === id)?.name ?? id
+  for (const { id, name: machine } of suspects.slice(0, affordable)) {
     // No deployment changes the quorum, and its loss would hide all other reasons.
-    const voters = ready.flatMap((each) => (each.id === id ? [] : each.id))
+    const voters = [...ready.keys()].filter((each) => each !== id)
     const loss = { machines: new Set([id]), blobs: new Set<string>() }
     const { services } = yield* predictLoss({ ...facts, voters }, loss)
     for (const { service, outcome, brokenPromise, isPending, reason, hint } of services) {
@@ -52,12 +57,14 @@ export function* findRisks(facts: LossFacts, project: string): Generator<undefin
   }
 }
 
-/** The machines with containers. First come those that have a whole service of the project, then of another one. */
+/** The machines with containers or volumes. First come those that have a whole service of the project, then of another one. */
 function* suspectsOf(
-  { services }: LossFacts,
+  { services, situations }: LossFacts,
   own: ReadonlySet<string>,
 ): Generator<undefined, string[]> {
-  const ranks = new Map<string, number>()
+  const ranks = new Map<string, number>(
+    situations.flatMap(({ records }) => records.map(({ machine }) => [machine, 0])),
+  )
   yield* forEachYielding(services, ({ name, containers }) => {
     const machines = new Set(containers.map(({ machine }) => machine))
     const rank = machines.size > 1 ? 0 : 1 + Number(own.has(name))

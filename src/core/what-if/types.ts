@@ -14,11 +14,12 @@ export interface Container {
 
 export interface ServiceFacts {
   readonly name: string
-  readonly project: string | undefined
   readonly containers: readonly Container[]
   /** The services that must run before it starts. */
   readonly dependencies: readonly string[]
   readonly hasHostName: boolean
+  /** A scheduled service has no containers. This is its name among the users of its volumes. */
+  readonly scheduledAs?: string
 }
 
 /** What a unit needs on a new machine, beyond what the scheduler checks. */

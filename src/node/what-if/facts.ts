@@ -108,6 +108,18 @@ function* situationsOf(model: VolumeModel): Generator<undefined, Situation[]> {
   return situations
 }
 
+const scheduledUsersOf = (volume: string, model: VolumeModel) =>
+  model
+    .bundleOf(volume)
+    .users.filter(({ isScheduled }) => isScheduled)
+    .map(({ name }) => ({
+      name: serviceOf(name),
+      containers: [],
+      dependencies: [],
+      hasHostName: false,
+      scheduledAs: name,
+    }))
+
 function* servicesOf(
   { units, placements, machines, states, volumes }: ClusterRecords,
   model: VolumeModel,
@@ -118,13 +130,12 @@ function* servicesOf(
     const record = units.get(unit)
     const key = `${machine}/${unit}`
     if (record?.desired !== 'launched' || record.ended !== undefined || seen.has(key)) return
-    const { job, isOneOff, rollout, overlay, project } = unitFileOf(record)
+    const { job, isOneOff, rollout, overlay } = unitFileOf(record)
     if (job !== undefined || isOneOff || machines.get(machine)?.status !== 'ready') return
     seen.add(key)
     const name = serviceOf(unit)
     const service = services.get(name) ?? {
       name,
-      project,
       containers: [] as Container[],
       dependencies: rollout.startConditions.flatMap((each) =>
         each.kind === 'completed' ? [] : serviceOf(each.unit),
@@ -145,6 +156,9 @@ function* servicesOf(
   // The units of a locked volume have no placement for a moment.
   yield* forEachYielding(volumes, ({ name, machine, isLocked }) => {
     if (isLocked) for (const user of model.bundleOf(name).users) add(user.name, machine)
+  })
+  yield* forEachYielding(volumes, (volume) => {
+    for (const each of scheduledUsersOf(volume.name, model)) services.set(each.name, each)
   })
   return yield* sortYielding([...services.values()], (a, b) => (a.name < b.name ? -1 : 1))
 }

@@ -164,14 +164,7 @@ async function reportReconnections(t: Test, owner: string, cutMs: number, others
     `docker logs -t ${containerOf('db')} 2>&1 | grep 'ready to accept'`,
   )
   const readyMs = Date.parse(log.split(' ')[0]!)
-  const events = await shell(
-    owner,
-    `docker events --since ${cutMs / 1000} --until 0s --filter container=${containerOf('db')} --format '{{.TimeNano}} {{.Status}}'`,
-  )
-  const healthyMs = Number(/^(\d+) health_status: healthy/m.exec(events)?.[1]) / 1e6
-  t.comment(
-    `PostgreSQL is ready ${readyMs - cutMs} ms after the cut, and healthy ${Math.round(healthyMs - readyMs)} ms later`,
-  )
+  t.comment(`PostgreSQL is ready ${readyMs - cutMs} ms after the cut`)
   for (const host of others)
     for (const word of ['writing', 'listening']) {
       const first = async () => (await timesOf(host, word)).find((ms) => ms > cutMs)
@@ -215,7 +208,8 @@ for (const victim of clusterHosts)
     }
     await compareContainers(t, loss, before, others)
     await compareRows(t, failover?.lossMs ?? 0, lastCutMs, others)
-    for (const { to = '' } of loss.addresses) t.match(await shell(to, 'ip -4 address'), address)
+    for (const { to = '' } of loss.addresses)
+      t.match(await shell(to, `ip route get ${address}`), /^local /, 'the address')
     lastCutMs = cutMs
     await rack.powerOn(victim)
   })

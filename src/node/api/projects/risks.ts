@@ -1,8 +1,10 @@
 /** What a deployment should know of `core/what-if`. It reads only records, because each deployment asks. */
+import { serviceNameOf } from '../../../base/units/projects.ts'
 import { prefixEnd } from '../../../core/records/record.ts'
 import { findRisks } from '../../../core/what-if/risks.ts'
-import { units } from '../../../core/records/keyspace.ts'
+import { projects, units } from '../../../core/records/keyspace.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { readLossFacts } from '../../what-if/facts.ts'
 import type { ApiContext } from '../context.ts'
 import { type Permissions, requireAccessToProject } from '../../workloads/permissions.ts'
@@ -24,7 +26,10 @@ export async function readRisks(
   if (more) return { risks: [], hidden: 0, isComplete: false }
   const slices = new TimeSlices(context.clock)
   const facts = await readLossFacts(context, slices)
-  const { risks, isComplete } = await slices.runToEnd(findRisks(facts, project))
+  const record = await readLocalRecord(context.store, projects, project)
+  const specs = record?.value.history.at(-1)?.services ?? []
+  const names = specs.map((spec) => serviceNameOf(project, spec))
+  const { risks, isComplete } = await slices.runToEnd(findRisks(facts, new Set(names)))
   if (permissions.limits === undefined) return { risks, hidden: 0, isComplete }
   // A reason may name the units, volumes and machines of others.
   const own = risks

@@ -244,3 +244,26 @@ t.test(
     })
   },
 )
+
+t.test("it learns that another project's promise is broken, but not whose or why", async (t) => {
+  const { node, ci } = await emptyCluster(t)
+  node.store.put(machine(ids.n2, 'n2'))
+  for (const project of ['shop', 'wiki']) {
+    const services = [service('web', spread('', `MachineID=${ids.n1}`), 2)]
+    await node.ask('PUT', `/v1/projects/${project}`, { services, basedOn: 0, start: ['web'] })
+    for (const unit of [1, 2].map((each) => `${project}-web@${each}.service`)) {
+      node.store.put(placement(unit, ids.n1))
+      node.store.put(putUnitState(node, unit, ids.n1))
+    }
+  }
+  const path = '/v1/projects/shop/what-if'
+  t.match((await node.ask('GET', path)).value.risks, [
+    { service: 'shop-web@.service', machine: 'n1', breaksPromise: true },
+    { service: 'wiki-web@.service', machine: 'n1', breaksPromise: true },
+  ])
+  t.same((await ci.ask('GET', path)).value, {
+    risks: [{ service: 'shop-web@.service', isOwn: true, breaksPromise: true }],
+    hidden: 1,
+    isComplete: true,
+  })
+})
