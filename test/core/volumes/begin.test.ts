@@ -45,6 +45,14 @@ t.test(
   },
 )
 
+t.test('before a reboot, a volume moves to the standby that has rebooted', async (t) => {
+  const copies = { sets: [set({ standbys: [b, c] })], reports: { [b]: copy(1), [c]: copy(2) } }
+  const rebooted = { [b]: { statusSinceMs: 1 }, [c]: { statusSinceMs: nowMs } }
+  const drain = { sinceMs: nowMs, byUpgrade: true } as const
+  t.equal(begin(move, { ...copies, machines: rebooted }).to, b)
+  t.equal(begin(move, { ...copies, machines: { ...rebooted, [a]: { drain } } }).to, c)
+})
+
 t.test('a volume that no longer asks for copies leaves the pool when it moves', async (t) => {
   const { set: kept, policy: next, replaces } = begin(move, { bundle: { policy: undefined } })
   t.same([kept, next, replaces], [undefined, undefined, [setId, treeId]])

@@ -29,7 +29,7 @@ import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { SimulatedSystem } from '../../sim/ports/running-system.ts'
 
 async function startInstalled(seed: number, machines = 3, voters: 1 | 3 = 3) {
-  const shape = { machines, voters, workers: machines - voters }
+  const shape = { machines, voters: 3, workers: machines - voters } as const
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
   for (const machine of cluster.machines) {
     machine.system = new SimulatedSystem(machine, cluster.time, oldImage)
@@ -66,12 +66,11 @@ const untilDone = (cluster: SimulatedCluster, check = (): void => undefined) =>
 const healthyAfterSeconds = 6
 const slowCheck = `--health-cmd "sleep ${healthyAfterSeconds}; true"`
 
-async function startDatabase(cluster: SimulatedCluster, volume = 'data', copies = 2) {
-  const flags = `-v ${volume}:/data ${slowCheck}`
-  const file = unitFile(`VolumeCopies=${copies}`, { flags, command: 'append 1' })
-  await startUnit(cluster, `${volume}.service`, file)
-  await untilWritten(cluster, volume)
-  const standbys = await untilCopied(cluster, volume)
+async function startDatabase(cluster: SimulatedCluster) {
+  const flags = `-v data:/data ${slowCheck}`
+  await startUnit(cluster, 'db.service', unitFile('VolumeCopies=2', { flags, command: 'append 1' }))
+  await untilWritten(cluster)
+  const standbys = await untilCopied(cluster)
   await cluster.runFor((healthyAfterSeconds + 2) * 1000)
   return standbys
 }
@@ -102,14 +101,6 @@ t.test('a reboot of all machines moves a database once, and a plain volume never
   t.same(drained(cluster), [])
   t.same(await eventMessages(cluster, 'alert.firing'), [])
   t.notOk(cluster.records.machines.values.some(({ losses }) => losses))
-})
-
-t.test('a volume with two standbys moves to the one that has rebooted', async (t) => {
-  const cluster = await startInstalled(2)
-  const standbys = await startDatabase(cluster, 'data', 3)
-  await start(cluster, [ownerOf(cluster)!, standbys[1]!])
-  await untilDone(cluster)
-  t.equal(ownerOf(cluster)?.name, standbys[1]!.name)
 })
 
 t.test('a slow boot of a standby causes no alert and no new copy', async (t) => {
