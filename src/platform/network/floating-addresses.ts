@@ -65,7 +65,7 @@ export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => (
       loadUnlessListed(`chain ${ipTable} follow-client`, ['drop'], movedConnectionRules),
       loadUnlessListed(
         `table ${arpTable}`,
-        ['drop', ...addresses],
+        ['drop', ...addresses, ...ownMacs()],
         silenceRules(addresses, ownMacs()),
       ),
     ])

@@ -1,5 +1,9 @@
 /** Keeps one nftables table up to date. Each change is one transaction, and established connections continue. */
+import { randomUUID } from 'node:crypto'
 import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
+
+/** With this many stamps, the next change checks and removes them. */
+const stampsMax = 16
 
 export interface Ruleset {
   /** The sets and the base chains. A change replaces the whole table. */
@@ -34,8 +38,13 @@ export class NftTable {
   #wanted: Ruleset | undefined
   /** Undefined when the kernel's state is unknown. */
   #applied: Ruleset | undefined
+  /**
+   * Each transaction appends a random stamp to a chain that no packet passes. A saved ruleset that is loaded removes or
+   * repeats some. With only the latest stamp, the next change would hide that.
+   */
+  #stamps: readonly string[] = []
 
-  /** `name` includes the family. The table must have a chain `guard` that drops something. */
+  /** `name` includes the family. */
   constructor(name: string, nft: (args: string, input?: string) => Promise<string>) {
     this.#name = name
     this.#nft = nft
@@ -46,28 +55,50 @@ export class NftTable {
     this.#wanted = ruleset
     return this.#oneAtATime.run(async () => {
       const wanted = this.#wanted
-      const applied = this.#applied
       if (wanted === undefined) return
-      const script = nftScript(this.#name, wanted, applied)
+      const script = nftScript(this.#name, wanted, this.#applied)
+      if (script === '') return
+      const isPartial = this.#applied?.frame === wanted.frame
       this.#applied = undefined
-      if (script !== '') {
-        await this.#nft('-f -', script).catch((error: unknown) => {
-          if (applied === undefined) throw error
-          // Another program may have removed the chains that the script changes.
-          return this.#nft('-f -', nftScript(this.#name, wanted, undefined))
-        })
-      }
+      if (!isPartial) await this.#load(script, [])
+      else if (!(await this.#tryChange(script)))
+        await this.#load(nftScript(this.#name, wanted, undefined), [])
       this.#applied = wanted
     })
   }
 
-  /** False if another program has removed or flushed the table. Never rejects. */
+  /** False if another program has removed or flushed the table, or has loaded an old copy of it. Never rejects. */
   isIntact(): Promise<boolean> {
     return this.#oneAtATime.run(async () => {
       if (this.#wanted === undefined) return true
-      const rules = await this.#nft(`list chain ${this.#name} guard`).catch(() => '')
-      if (!rules.includes('drop')) this.#applied = undefined
+      if (!(await this.#hasStamps())) this.#applied = undefined
       return this.#applied !== undefined
     })
+  }
+
+  /** False if the table must be replaced, as when another program has removed the chains that the script changes. */
+  async #tryChange(script: string): Promise<boolean> {
+    const isFull = this.#stamps.length >= stampsMax
+    if (isFull && !(await this.#hasStamps())) return false
+    try {
+      if (isFull) await this.#load(`flush chain ${this.#name} stamps\n${script}`, [])
+      else await this.#load(script, this.#stamps)
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  /** `kept`: the stamps that the script leaves in the table. */
+  async #load(script: string, kept: readonly string[]): Promise<void> {
+    const stamp = randomUUID()
+    const chain = `chain stamps {\ncontinue comment "${stamp}"\n}`
+    await this.#nft('-f -', `${script}table ${this.#name} {\n${chain}\n}\n`)
+    this.#stamps = [...kept, stamp]
+  }
+
+  async #hasStamps(): Promise<boolean> {
+    const rules = await this.#nft(`list chain ${this.#name} stamps`).catch(() => '')
+    return rules.match(/(?<=comment ")[^"]+/g)?.join() === this.#stamps.join()
   }
 }

@@ -122,6 +122,7 @@ await t.test('the rules of an address do not stay lost after a flush', async (t)
     'flush ruleset',
     'flush table ip jangada-floating',
     'flush table arp jangada-floating',
+    'flush set arp jangada-floating own',
     'delete element arp jangada-floating addresses { 10.77.0.61 }',
   ]) {
     shell(third.namespace, `nft '${change}'`)

@@ -55,3 +55,21 @@ await t.test('forwarding does not stay off after a reload of sysctls', async (t)
   t.match(await restore(), '"ip-forward" is false')
   t.equal(read('ip_forward'), 0)
 })
+
+await t.test("a machine without Docker's rules does not become an open router", async (t) => {
+  const restore = async () => [
+    await call('restore', '10.77.0.50'),
+    Number(shell('cat /proc/sys/net/ipv4/ip_forward')),
+  ]
+  const configure = (json: string) => shell(`echo '${json}' >${directory}/etc/docker/daemon.json`)
+  shell(
+    `cd ${directory}; mkdir -p run proc/7; echo 7 >run/docker.pid; echo dockerd >proc/7/cmdline`,
+  )
+  configure('{"iptables": false}')
+  t.same(await restore(), [true, 1], 'an engine that makes no rules needs none')
+  configure('{}')
+  shell(set('ip_forward', 0))
+  t.match(await restore(), [/rules are missing too/, 0])
+  shell('iptables -t nat -N DOCKER; iptables -t nat -A PREROUTING -j DOCKER')
+  t.same(await restore(), [true, 1], 'forwarding returns with the rules')
+})
