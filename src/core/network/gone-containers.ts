@@ -33,7 +33,7 @@ export interface GoneContainersInput {
   readonly nowMs: number
 }
 
-interface Verdict {
+export interface Verdict {
   readonly gone: readonly Destination[]
   /** A new container has the address, and may have connections of its own already. */
   readonly restarted: readonly Destination[]
@@ -70,6 +70,17 @@ export class GoneContainers {
     return { gone, restarted }
   }
 
+  /** What is left to do of a verdict that could not be carried out. A destination may serve again by now. */
+  revise({ gone, restarted }: Verdict): Verdict {
+    const serving = new Set<string>()
+    for (const containers of this.#known.values())
+      for (const [key, { isReset }] of containers) if (!isReset) serving.add(key)
+    return {
+      gone: gone.filter((each) => !serving.has(keyOf(each))),
+      restarted: [...restarted, ...gone.filter((each) => serving.has(keyOf(each)))],
+    }
+  }
+
   /** Returns `Verdict.restarted`. */
   #remember({ records, view, nowMs }: GoneContainersInput): readonly Destination[] {
     const restarted: Destination[] = []
@@ -81,8 +92,7 @@ export class GoneContainers {
       const containers = this.#known.get(machine) ?? new Map<string, Known>()
       this.#known.set(machine, containers)
       for (const destination of destinationsOf(record)) {
-        const { address, port } = destination
-        const key = port === undefined ? address : `${address}:${port}`
+        const key = keyOf(destination)
         const known = containers.get(key)
         if (known?.containerId === containerId) {
           known.departedMs = undefined
@@ -132,6 +142,9 @@ export class GoneContainers {
     return gone
   }
 }
+
+const keyOf = ({ address, port }: Destination): string =>
+  port === undefined ? address : `${address}:${port}`
 
 /** The units with `ForwardPorts=true` share the address of their machine. */
 function destinationsOf(record: EndpointRecord | BackendRecord): readonly Destination[] {

@@ -88,16 +88,20 @@ export async function deleteUntranslatedFlows(ports: ReadonlySet<number>): Promi
 export async function resetConnections(
   destinations: readonly Destination[],
   codeDirectory: string,
+  willRetry: boolean,
 ): Promise<void> {
   const marked = destinations.map((each) => `-p tcp ${filterFor(each)} --mark ${goneMark}`)
+  // If a client has not answered, its next packet then goes to a live container, which resets it.
+  const deleteMarked = () => changeConnections(marked.map((each) => `-D ${each}`))
   try {
     await changeConnections(marked.map((each) => `-U ${each}`))
     await runCommand('nft', ['-f', '-'], { ...limits, input: resetRules })
     await challengeClients(destinations, `-p tcp --mark ${goneMark}`, codeDirectory)
-  } finally {
-    // If a client has not answered, its next packet goes to a live container, which resets it.
-    await changeConnections(marked.map((each) => `-D ${each}`))
+  } catch (error) {
+    if (!willRetry) await deleteMarked()
+    throw error
   }
+  await deleteMarked()
 }
 
 /** See `OverlayDevice.checkConnections`. */

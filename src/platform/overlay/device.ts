@@ -175,8 +175,8 @@ export class KernelOverlay implements OverlayDevice {
     }
   }
 
-  resetConnections(destinations: readonly Destination[]): Promise<void> {
-    return resetConnections(destinations, this.#codeDirectory)
+  resetConnections(destinations: readonly Destination[], willRetry = false): Promise<void> {
+    return resetConnections(destinations, this.#codeDirectory, willRetry)
   }
 
   checkConnections(destinations: readonly Destination[]): Promise<void> {

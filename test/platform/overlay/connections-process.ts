@@ -3,6 +3,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
+import type { Destination } from '../../../src/base/network/overlay.ts'
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 
 const overlay = new KernelOverlay(process.argv[2] ?? '')
@@ -13,6 +14,7 @@ const calls = {
   apply: overlay.apply.bind(overlay),
   applyNetworks: overlay.applyNetworks.bind(overlay),
   reset: overlay.resetConnections.bind(overlay),
+  tryReset: (gone: readonly Destination[]) => overlay.resetConnections(gone, true).catch(String),
   check: overlay.checkConnections.bind(overlay),
   /** Answers only `ping`. */
   async listen(port: number) {

@@ -166,6 +166,21 @@ await t.test('a reset leaves other addresses and ports alone', async (t) => {
   t.same([await app.call('state', 'gone'), await app.call('ping', 'stays')], ['ECONNRESET', 'pong'])
 })
 
+await t.test('an idle connection does not hang because its first reset has failed', async (t) => {
+  await app.call('connect', 'idle', address, 5433)
+  // No other program can change a table that a running one owns.
+  near.shell('nft delete table ip jangada-resets')
+  const owner = spawn('ip', ['netns', 'exec', nearNamespace, 'nft', '--interactive'])
+  t.teardown(() => owner.kill())
+  owner.stdin.write('add table ip jangada-resets { flags owner; }\n')
+  await until(() => near.shell('nft list tables').includes('jangada-resets'))
+  t.match(await near.call('tryReset', [{ address, port: 5433 }]), /nft/)
+  owner.kill()
+  await once(owner, 'close')
+  await near.call('reset', [{ address, port: 5433 }])
+  t.equal(await app.call('state', 'idle'), 'ECONNRESET')
+})
+
 await t.test('after an unheard restart, only the old connections end', async (t) => {
   await connectAndCut()
   far.shell('ip link delete veth; conntrack -F 2>&1')

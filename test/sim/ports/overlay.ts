@@ -24,6 +24,8 @@ export class SimulatedOverlay implements OverlayDevice, NameServer, KernelNetwor
   /** The arguments of all calls of `resetConnections`, and of `checkConnections`. */
   readonly reset: Destination[] = []
   readonly checked: Destination[] = []
+  /** If set, `resetConnections` fails with this error. */
+  resetError: Error | undefined
   savedNames: string | undefined
   #encryption: EncryptionSetup = { reason: 'no-kernel-support', cause: 'Unknown device type' }
   #isIntact = true
@@ -106,6 +108,7 @@ export class SimulatedOverlay implements OverlayDevice, NameServer, KernelNetwor
 
   async resetConnections(destinations: readonly Destination[]): Promise<void> {
     this.reset.push(...destinations)
+    if (this.resetError !== undefined) throw this.resetError
   }
 
   async checkConnections(destinations: readonly Destination[]): Promise<void> {

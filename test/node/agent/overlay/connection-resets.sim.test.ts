@@ -59,3 +59,24 @@ t.test('connections do not hang after a quick reboot', async (t) => {
   await cluster.runUntil(() => client.checked.length > 0, 30_000)
   t.same(client.checked, [{ address }])
 })
+
+t.test('connections do not hang because their first reset has failed', async (t) => {
+  const { cluster, owner, client, address } = await start(false)
+  client.resetError = new Error('ENOMEM')
+  owner.losePower()
+  await cluster.runUntil(() => client.reset.length === 2, 30_000)
+  client.resetError = undefined
+  await cluster.runFor(10_000)
+  t.same(client.reset, [{ address }, { address }, { address }])
+})
+
+t.test('a late attempt does not reset the connections of a machine that is back', async (t) => {
+  const { cluster, owner, client, address } = await start(true)
+  client.resetError = new Error('ENOMEM')
+  owner.losePower()
+  await cluster.runUntil(() => client.reset.length === 5, 60_000)
+  owner.restorePower()
+  await cluster.runFor(20_000)
+  t.equal(client.reset.length, 5)
+  t.same(client.checked, [{ address }, { address }])
+})
