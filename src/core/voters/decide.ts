@@ -6,7 +6,7 @@
  * - delete records of members that no longer exist, and remove learners that cannot catch up
  * - replace voters that are gone or that an operator has demoted, and correct the number of voters
  * - replace voters that have been lost for ten minutes
- * - swap voters to prefer machines with a disk, and to spread over more failure domains
+ * - swap voters to prefer steady machines with a disk, and to spread over more failure domains
  * - maintain the number of standbys (learners that are ready to become voters)
  *
  * A new voter is always a learner that has caught up. Every step leaves a configuration with a live majority.
@@ -209,10 +209,11 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
   if (best === undefined) return undefined
   const { removed, machine, cost } = best
   const learner = states.learners.find((id) => states.machineOf(id)?.id === machine.id)
-  // A `Cost` begins with two counts: promoted machines without a vote, and voters without a disk.
+  // A `Cost` begins with three counts: promoted machines without a vote, voters without a disk, and voters that flap.
   let reason = `${machine.name} is in another failure domain`
   if (cost[0] < currentCost[0]) reason = `${machine.name} was promoted by an operator`
   else if (cost[1] < currentCost[1]) reason = `${machine.name} has a disk`
+  else if (cost[2] < currentCost[2]) reason = `${machine.name} is lost less often`
   if (learner === undefined) return { kind: 'addLearner', machine: machine.id, why: reason }
   if (!states.isAliveAndCaughtUp(learner)) return waitFor(states, learner)
   const why = `${reason}; it replaces ${states.nameOf(removed)} as voter`
@@ -226,7 +227,7 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
 function distinctByCost(machines: readonly VoterMachine[]): readonly VoterMachine[] {
   const distinct = new Map<string, VoterMachine>()
   for (const machine of machines) {
-    const key = `${machine.preference === 'voter'} ${machine.durable} ${machine.domain}`
+    const key = `${machine.preference === 'voter'} ${machine.durable} ${machine.flaps} ${machine.domain}`
     if (!distinct.has(key)) distinct.set(key, machine)
   }
   return [...distinct.values()]
@@ -240,7 +241,8 @@ function adjustStandbyCount(states: MemberStates): VotersStep | undefined {
     const why = `${states.nameOf(surplus)} is not needed as a standby`
     return { kind: 'change', add: [], demote: [], remove: [surplus], why }
   }
-  if (learners.length < standbysMax) {
+  // A standby that flaps would be dropped at each loss, and need a snapshot at each return.
+  if (learners.length < standbysMax && states.candidates.some(({ flaps }) => !flaps)) {
     const step = addLearner(states, [...voters, ...learners], 'the cluster needs another standby')
     if (step.kind === 'addLearner') return step
   }

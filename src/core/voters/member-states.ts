@@ -124,9 +124,15 @@ export class MemberStates {
  * Rates a set of voters. Lower is better, and the numbers are compared in this order:
  * - `unmet`: the number of promoted machines that do not vote.
  * - `diskless`: the number of voters without a disk.
+ * - `flapping`: the number of voters that are lost again and again.
  * - `sharedDomains`: the number of voters in each failure domain, squared and summed. An even spread minimizes it.
  */
-export type Cost = readonly [unmet: number, diskless: number, sharedDomains: number]
+export type Cost = readonly [
+  unmet: number,
+  diskless: number,
+  flapping: number,
+  sharedDomains: number,
+]
 
 /** `machines` must include all promoted machines. Any other machines in that list are ignored. */
 export function costOf(voters: readonly VoterMachine[], machines: readonly VoterMachine[]): Cost {
@@ -135,11 +141,12 @@ export function costOf(voters: readonly VoterMachine[], machines: readonly Voter
     ({ id, preference }) => preference === 'voter' && !voting.has(id),
   ).length
   const diskless = voters.filter(({ durable }) => !durable).length
+  const flapping = voters.filter(({ flaps }) => flaps).length
   const domains = Map.groupBy(voters, ({ domain }) => domain)
   const sharedDomains = [...domains.values()].reduce((sum, { length }) => sum + length * length, 0)
-  return [unmet, diskless, sharedDomains]
+  return [unmet, diskless, flapping, sharedDomains]
 }
 
 export function compareCosts(a: Cost, b: Cost): number {
-  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2]
+  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3]
 }

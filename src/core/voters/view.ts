@@ -22,6 +22,8 @@ export interface VoterMachine {
   readonly inBackoff: boolean
   /** The state directory of the machine survives a restart. */
   readonly durable: boolean
+  /** The machine's short losses add up to `flappingVoterLostMsMin`. */
+  readonly flaps: boolean
   /** The failure domain of the machine; its own id if none is known. */
   readonly domain: string
   readonly preference: VotingPreference
@@ -83,6 +85,8 @@ export type VotersStep =
 
 /** A voter whose machine is lost for this long is replaced, if another machine can take its place. */
 export const voterReplaceAfterMs = 600_000
+/** A voter that flaps is never lost for that long. A steady machine takes its vote when its losses add up to this. */
+export const flappingVoterLostMsMin = 120_000
 /**
  * A learner whose machine is lost for this long is removed. This is sooner than for a voter, because a learner has no
  * vote. Its machine starts a new learner when it is back.

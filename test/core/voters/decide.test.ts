@@ -331,3 +331,15 @@ t.test('each removed voter gets its own reason', (t) => {
   t.match(decideVoters(viewOf([1, 2, 3], machines)), { why })
   t.end()
 })
+
+t.test('a voter that flaps keeps its vote only if no steady machine with a disk is free', (t) => {
+  const machines = [machine(1), machine(2), machine(3, { flaps: true })]
+  const keepsVote = (...others: typeof machines): boolean =>
+    settle(viewOf([1, 2, 3], [...machines, ...others])).voters.includes(memberId(3))
+  t.ok(keepsVote())
+  t.ok(keepsVote(machine(4, { flaps: true })))
+  t.ok(keepsVote(machine(4, { durable: false })))
+  t.notOk(keepsVote(machine(4, { domain: machine(1).domain })))
+  t.same(settle(viewOf([1, 2, 4], [...machines, machine(4)])).learners, [], 'nor is it a standby')
+  t.end()
+})

@@ -20,6 +20,7 @@ export const machine = (n: number, extra: Partial<VoterMachine> = {}): VoterMach
     sinceMs: 0,
     eligible: true,
     inBackoff: false,
+    flaps: false,
     durable: true,
     domain: id,
     preference: 'auto',

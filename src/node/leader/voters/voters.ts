@@ -4,6 +4,7 @@
  */
 import { assertNever } from '../../../base/assert.ts'
 import { machineId, type MachineId, type MemberId, memberId } from '../../../base/ids.ts'
+import { currentLosses } from '../../../base/machines/losses.ts'
 import type { RaftStatus } from '../../../core/raft/types.ts'
 import { firstFeatureLevel, levelOfMembers } from '../../../core/records/features.ts'
 import {
@@ -25,11 +26,12 @@ import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { holdsFeatureLevelForRollback } from '../../../core/upgrade/requests.ts'
 import { decideVoters } from '../../../core/voters/decide.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'
-import type {
-  VoterMachine,
-  VoterMember,
-  VotersStep,
-  VotersView,
+import {
+  flappingVoterLostMsMin,
+  type VoterMachine,
+  type VoterMember,
+  type VotersStep,
+  type VotersView,
 } from '../../../core/voters/view.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -205,6 +207,7 @@ export class VotersController {
     const { context } = this.#options
     const id = machineId(record.id)
     const { status, name, durable } = record
+    const lostMs = currentLosses(record, context.clock.wallMs())?.earlierMs ?? 0
     return {
       id,
       name,
@@ -213,6 +216,7 @@ export class VotersController {
       sinceMs: this.#statusSinceMs(record),
       eligible: record.power === undefined && this.#isEligible(record),
       inBackoff: context.clock.monotonicMs() < (this.#backoffUntilMs.get(id) ?? 0),
+      flaps: lostMs >= flappingVoterLostMsMin,
       domain: failureDomain(record),
       preference: this.#votingPreferences.get(id)?.value.preference ?? 'auto',
       reportedMemberId: this.#options.reportedMember(id),
