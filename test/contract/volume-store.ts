@@ -105,6 +105,11 @@ async function refusesCutArchives(t: Test, subject: VolumeStoreSubject): Promise
   const [store] = subject.stores
   const archive = await subject.pack(['one', 'two'])
   const failure = new Error('the connection broke')
+  await store.checkArchive(bytesOf(archive), signal)
+  await t.rejects(store.checkArchive(bytesOf(archive.subarray(0, 5)), signal), {
+    code: 'JGD_COMMAND_FAILED',
+  })
+  await t.rejects(store.checkArchive(bytesOf(archive, failure), signal), failure)
   for (const isPooled of [false, true]) {
     const tree = { id: newId(), isPooled }
     const write = (content: Bytes) =>

@@ -85,4 +85,4 @@ export function describeLoss({ copyMs, lossMs, lastRound }: VolumeLoss): string 
 }
 
 /** Why a pool cannot be written. Only `MountedReadOnly` proves that running containers cannot write to it either. */
-export type PoolFault = 'MountedReadOnly' | 'Unusable'
+export type PoolFault = 'MountedReadOnly' | 'Unusable' | 'WritesHang'

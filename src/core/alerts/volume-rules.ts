@@ -2,6 +2,7 @@
  * The alert rules about standby copies, pools and failovers. A summary is public, so it names no volume. No text quotes
  * an error that a machine has reported.
  */
+import { conditionOf } from '../../base/machines/status.ts'
 import { listNames } from '../../base/text/text.ts'
 import type { VolumeOperation } from '../records/schemas/volume.ts'
 import { copiesOf, copyAgeMsMax, type CopyState, copyStateOf } from '../volumes/copies.ts'
@@ -98,11 +99,14 @@ export const poolUnwritable: AlertRule = {
   command: 'jangada machines',
   *problems({ machines, volumes }) {
     for (const machine of machines) {
-      if (machine.status === 'left' || !hasBrokenPool(machine)) continue
+      if (machine.status === 'left' || !conditionOf(machine, 'PoolUnwritable')) continue
       const owned = volumes.sets.flatMap((set) => (set.owner === machine.id ? set.volumes : []))
       const content = owned.length === 0 ? 'no live volume' : volumesText(owned)
+      const first = hasBrokenPool(machine) ? '' : `, switch ${machine.name} off, and then`
       const failover =
-        owned.length === 0 ? '' : `. To continue with a copy: jangada volume failover ${owned[0]}`
+        owned.length === 0
+          ? ''
+          : `. To continue with a copy${first}: jangada volume failover ${owned[0]}`
       yield {
         subject: machine.id,
         machine,

@@ -8,6 +8,9 @@ const verifyEveryMs = 7 * dayMs
 /** The client of the backup reads its outcome first, also across a restart of its node. */
 const afterBackupMs = 300_000
 
+/** A scheduled backup waits this long for a routine verification: half of the time after which it is overdue. */
+export const backupWaitsMsMax = 1_800_000
+
 type Verification = BackupTarget['verification']
 
 /** A verification that would be due before the next backup follows this one, so that it has the most time. */

@@ -2,9 +2,13 @@
 import type { PoolFault } from '../../base/units/volume-policy.ts'
 import type { ActiveCondition } from './active-condition.ts'
 
+/** As long as Linux waits before it reports a task as hung. */
+export const poolHangsAfterMs = 120_000
+
 const faultTexts: Readonly<Record<PoolFault, string>> = {
   MountedReadOnly: 'is read-only, as after a disk error',
   Unusable: 'cannot be mounted or read',
+  WritesHang: `has not finished a write in ${poolHangsAfterMs / 1000} s`,
 }
 
 export const poolCondition = (fault: PoolFault, name: string): ActiveCondition => ({

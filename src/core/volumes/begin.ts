@@ -366,6 +366,7 @@ export function awaitedVolumes({ bundle, records, sets, machine }: Situation): V
 /** Since when the owner cannot serve the volumes in its pool; Infinity if it can. */
 function failedSinceMs(owner: MachineRecord): number {
   const lostMs = owner.status === 'ready' ? Infinity : owner.statusSinceMs
+  if (!hasBrokenPool(owner)) return lostMs
   return Math.min(lostMs, conditionOf(owner, 'PoolUnwritable')?.sinceMs ?? Infinity)
 }
 

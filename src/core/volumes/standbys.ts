@@ -19,8 +19,11 @@ export const replaceStandbyAfterMs = 120_000
 export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
   machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
 
-export const hasBrokenPool = (machine: MachineRecord | undefined): boolean =>
-  conditionOf(machine, 'PoolUnwritable') !== undefined
+/** A pool that hangs does not count: it may only be slow, and a failover loses writes. */
+export function hasBrokenPool(machine: MachineRecord | undefined): boolean {
+  const condition = conditionOf(machine, 'PoolUnwritable')
+  return condition !== undefined && condition.reason !== ('WritesHang' satisfies PoolFault)
+}
 
 /** The standbys that are ready and can continue with a copy, the newest copy first. */
 export const readyCopies = (set: VolumeSet, machines: Machines) =>

@@ -1,18 +1,20 @@
 /** Makes a backup, and verifies one. */
 import { omissionLines } from '../../base/backups/omissions.ts'
-import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { listNames } from '../../base/text/text.ts'
 import { utcText } from '../../base/units/schedules.ts'
 import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import { type BackupSettings, savedVolumesMax } from '../../core/records/schemas/backup.ts'
 import { stoppingUnitsOf } from '../../core/volumes/bundles.ts'
+import type { Bytes } from '../../ports/engine/volume-store.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
 import { awaitOperation } from '../volumes/client.ts'
 import { findBackup } from './choice.ts'
 import { readCoverage } from './coverage.ts'
 import {
   backupsOf,
+  damagedError,
   type Inspected,
   lackedBy,
   lostOf,
@@ -174,6 +176,23 @@ async function requireLastSuccess({ store, task, clusterId }: Work, found: Inspe
   throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint })
 }
 
+/** The repository proves only that it has what it was given. This applies the tests of a restore. */
+async function checkPart(work: Work, file: string, chunks: Bytes): Promise<void> {
+  if (file === recordsFile) return void (await parseRecords(chunks))
+  if (file.endsWith('.blob')) {
+    // The backup has checked the digest.
+    for await (const _ of chunks);
+    return
+  }
+  try {
+    await work.volumeStore.checkArchive(chunks, work.signal)
+  } catch (error) {
+    const isRefused =
+      isJangadaError(error, 'JGD_COMMAND_FAILED') || isJangadaError(error, 'JGD_VOLUME_INCOMPLETE')
+    throw isRefused ? damagedError(`${file}: ${describeError(error)}`) : error
+  }
+}
+
 /** Checks the structure of the whole repository, and reads every byte of one backup. */
 export async function verify(work: Work): Promise<void> {
   const { backups, notes } = work
@@ -185,9 +204,7 @@ export async function verify(work: Work): Promise<void> {
   await backups.repository.check()
   for (const file of Object.keys(manifest.parts)) {
     await work.update({ step: file })
-    const chunks = backups.readPart(manifest, file)
-    if (file === recordsFile) await parseRecords(chunks)
-    else for await (const _ of chunks);
+    await checkPart(work, file, backups.readPart(manifest, file))
   }
   const lacked = lackedBy(backup)
   const state = lacked.length === 0 ? 'intact' : `intact, but lacks ${listNames(lacked)}`

@@ -68,6 +68,7 @@ export async function readDataUsers(
       users.push({ service, otherData: [], anonymousVolumePaths: [path] })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
+  // Each run is a new unit, so a schedule keeps nothing in anonymous volumes.
   for (const { value } of await listRecords(context.store, keyspace.schedules, 'local')) {
     const otherData = otherDataOf(fileOfSchedule(value))
     users.push({ service: value.name, otherData, anonymousVolumePaths: [] })

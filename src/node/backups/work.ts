@@ -6,6 +6,7 @@ import type { VolumeOperation } from '../../core/records/schemas/volume.ts'
 import type { OperationRequest } from '../../core/volumes/begin.ts'
 import type { Bundle } from '../../core/volumes/bundles.ts'
 import { sleep } from '../../ports/clock.ts'
+import type { VolumeStore } from '../../ports/engine/volume-store.ts'
 import type { Blobs } from '../blobs/blobs.ts'
 import type { StoreContext } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from '../enrol/context.ts'
@@ -24,6 +25,7 @@ export interface Work extends EnrolContext {
   readonly backups: Backups
   readonly blobs: Pick<Blobs, 'read' | 'receive' | 'replicate' | 'exists'>
   readonly volumeClient: Pick<VolumeClient, 'read' | 'upload'>
+  readonly volumeStore: Pick<VolumeStore, 'checkArchive'>
   readonly signal: AbortSignal
   /** The notes of the task so far. */
   readonly notes: string[]

@@ -71,6 +71,7 @@ export const backupWorkCall = defineCall({
 
 export interface BackupWorkerOptions extends Pick<Work, 'blobs' | 'volumeClient' | 'signal'> {
   readonly core: { readonly store: Work['store']; readonly enrol: EnrolContext }
+  readonly engine: Pick<Work, 'volumeStore'>
   readonly openRepository: OpenRepository
   readonly clock: Clock
   readonly log: Log
@@ -153,6 +154,7 @@ export class BackupWorker {
 
   async #attempt(): Promise<void> {
     const { core, clock, blobs, volumeClient } = this.#options
+    const { volumeStore } = this.#options.engine
     const { store, enrol } = core
     const found = await readRecord(store, backupTasks, 'current')
     if (found?.value.machine !== enrol.machineId || found.value.endedMs !== undefined) return
@@ -179,7 +181,18 @@ export class BackupWorker {
           await update({ bytes: backups.bytes }).catch(() => {})
       }
       void report()
-      const work = { ...enrol, store, task, backups, blobs, volumeClient, signal, notes, update }
+      const work = {
+        ...enrol,
+        store,
+        task,
+        backups,
+        blobs,
+        volumeClient,
+        volumeStore,
+        signal,
+        notes,
+        update,
+      }
       await { backup: backUp, verify, restore }[task.kind](work)
     } catch (error) {
       if (signal.aborted || isTransient(error)) return stop.abort()

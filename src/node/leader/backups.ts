@@ -1,6 +1,6 @@
 /** Begins the backups and verifications that are due, and keeps a voter working on the task until it has ended. */
 import { describeError, JangadaError } from '../../base/errors.ts'
-import { isVerificationDue } from '../../core/backups/verification.ts'
+import { backupWaitsMsMax, isVerificationDue } from '../../core/backups/verification.ts'
 import { backupTargets, backupTasks } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { BackupTarget, BackupTask } from '../../core/records/schemas/backup.ts'
@@ -8,7 +8,7 @@ import { findDue } from '../../core/schedules/due.ts'
 import { decideBegin, decideEnd, readyVoters, releaseOperations } from '../backups/tasks.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
-import { parseCalendar } from '../workloads/schedules/calendar.ts'
+import { parseCalendar, requireNextRun } from '../workloads/schedules/calendar.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import { type Controller, type ControllerContext, type LeaderTerm, followViews } from './context.ts'
 import type { MemberClocks } from './member-clocks.ts'
@@ -18,6 +18,12 @@ import { Runner } from './runner.ts'
 const checkEveryMs = 5000
 /** Long enough for a restart of the voter's node. */
 const silentMsMax = 30_000
+
+const tooSlow = new JangadaError(
+  'JGD_BACKUP_INTERRUPTED',
+  `it has given way to a scheduled backup that had waited ${backupWaitsMsMax / 60_000} minutes`,
+  { hint: 'run "jangada backup verify", for which backups wait, or make backups less often' },
+)
 
 export interface BackupControllerOptions {
   readonly machineId: string
@@ -65,6 +71,8 @@ export function backupController(
     if (last !== undefined) await releaseOperations(store, running?.value.id ?? '')
     if (running !== undefined) {
       busyMs = clock.monotonicMs()
+      if (await delaysBackup(running.value, targets, clocks.wallMs()))
+        return commit(await decideEnd(context, running, tooSlow))
       return supervise(running)
     }
     answeredMs = clock.monotonicMs()
@@ -79,6 +87,20 @@ export function backupController(
   const targetView = new RecordView(backupTargets, runner.wake)
   const taskView = new RecordView(backupTasks, runner.wake)
   return { start: () => followViews(context, leaderTerm, [targetView, taskView]) }
+}
+
+/** Whether the task is a routine verification for which a backup has waited long enough. */
+async function delaysBackup(
+  { isRoutine, startedMs }: BackupTask,
+  targets: readonly Stored<BackupTarget>[],
+  nowMs: number | undefined,
+): Promise<boolean> {
+  if (!isRoutine || nowMs === undefined || nowMs < startedMs + backupWaitsMsMax) return false
+  for (const { value } of targets) {
+    const nextMs = await requireNextRun(value.settings, value.checkedMs ?? value.activeSinceMs)
+    if (nowMs >= nextMs + backupWaitsMsMax) return true
+  }
+  return false
 }
 
 /** If backups and verifications are both due, they take turns. */

@@ -25,6 +25,7 @@ const usualRoomBytes = 4096 * mebibyte
 /** A container can fill the smallest room in about a second. */
 const checkEveryMs = 500
 const retryMs = 10_000
+const syncEveryMs = 60_000
 const refillEveryMs = 3_600_000
 
 /**
@@ -77,6 +78,7 @@ export class Pool extends Area {
   #timer: NodeJS.Timeout | undefined
   #growsAfterMs = 0
   #refillsAfterMs = 0
+  #syncsAfterMs = 0
   /** The kernel's count of the bytes that are still in the page cache. */
   #counterFile: string | undefined
 
@@ -103,11 +105,22 @@ export class Pool extends Area {
   async findFault(): Promise<PoolFault | undefined> {
     const code = await detectFileSystemFailure(this.path, true)
     if (code !== undefined) return code === 'EROFS' ? 'MountedReadOnly' : 'Unusable'
-    if (await isBtrfs(this.path)) return undefined
+    if (await isBtrfs(this.path)) {
+      await this.#awaitDisk()
+      return undefined
+    }
     return this.open().then(
       () => undefined,
       () => 'Unusable',
     )
+  }
+
+  /** The test write reaches only the cache. If the sync meets a disk error, the next test write fails. */
+  async #awaitDisk(): Promise<void> {
+    const nowMs = performance.now()
+    if (nowMs < this.#syncsAfterMs) return
+    this.#syncsAfterMs = nowMs + syncEveryMs
+    await syncFile(this.path).catch(() => {})
   }
 
   create(): Promise<void> {

@@ -50,9 +50,12 @@ exec 3>&1
 failed=$({ list | ${archive} --no-recursion --null --no-unquote -T - >&3; } 4>&1)
 [ -z "$failed" ] || { echo $failed has failed >&2; exit 1; }`
 /** tar accepts an archive that ends between two members. With `-R`, it says whether it has seen the end marker. */
+const requireEnd = `case $end in *'Block of NULs'*) ;; *) echo 'the archive is cut short' >&2; exit 1 ;; esac
+cat >/dev/null`
 const unpack = `end=$(${tar} -xpR \${2:+"$2"})
-case $end in *'Block of NULs'*) ;; *) echo 'the archive is cut short' >&2; exit 1 ;; esac
-cat >/dev/null; sync -f "$1"`
+${requireEnd}; sync -f "$1"`
+const check = `end=$({ ${tar} -tR || echo failed; } | tail -n 1)
+${requireEnd}`
 /** With `-a` alone, cp silently leaves out the attributes that it cannot set. */
 const copy = 'cp -aT --preserve=xattr --reflink=auto "$2" "$1"; sync -f "$1"'
 /**
@@ -150,6 +153,20 @@ export class SystemVolumeStore implements Port.VolumeStore {
     const args = [await this.#dataOf(name, tree)]
     const text = tree === undefined ? pack : packByAge
     yield* streamScript({ what: `read volume ${name}`, text, args, signal, isStrict: true })
+  }
+
+  async checkArchive(input: Port.Bytes, signal: AbortSignal): Promise<void> {
+    await requireProgram('tar', 'tar')
+    const what = 'read the archive'
+    await runScript({
+      what,
+      text: check,
+      args: ['/'],
+      input,
+      signal,
+      isStrict: true,
+      isUnprivileged: true,
+    })
   }
 
   writeVolume(

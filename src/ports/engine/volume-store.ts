@@ -15,7 +15,7 @@ import type { PoolFault } from '../../base/units/volume-policy.ts'
 export interface VolumeStore {
   /** Mounts the pool if there is one, and lets it grow before it is full. Cheap enough to be called every second. */
   list(): Promise<StoredData>
-  /** Undefined if the pool takes writes, is merely full, or does not exist. */
+  /** Undefined if the pool takes writes, is merely full, or does not exist. Hangs if the pool's disk does. */
   findPoolFault(): Promise<PoolFault | undefined>
   /**
    * Checks that the programs and the space for `bytes` more are there. With `isPooled`, creates, mounts or grows the pool
@@ -30,6 +30,8 @@ export interface VolumeStore {
 
   /** A tar archive of the engine's volume, or of the volume in a tree that is not installed. */
   readVolume(volume: string, tree: string | undefined, signal: AbortSignal): Bytes
+  /** Reads an archive as `writeVolume` does, but writes nothing. Rejects if it is malformed or cut short. */
+  checkArchive(archive: Bytes, signal: AbortSignal): Promise<void>
   /**
    * Adds a volume to a tree, which is created if necessary. `content` is a tar archive, or `engine` for a copy of the
    * engine's volume of that name. Rejects if the archive is cut short.

@@ -86,3 +86,30 @@ await t.test('a routine verification keeps no operator waiting', async (t) => {
   t.match(await jangada(cluster, `backup rm ${backups.url}`), { code: 0 })
   t.same(await backups.statusOf(cluster), { targets: [] })
 })
+
+await t.test('scheduled backups do not wait for a verification without end', async (t) => {
+  const { cluster } = await f.startWithWorker({ cron: '0 0 20 * *' })
+  await f.backUp(cluster)
+  cluster.repositories.callMs = 3_600_000
+  await skipHours(cluster, 1)
+  const { dueMs } = (await backups.statusOf(cluster)).targets[0]!
+  const { startedMs } = await backups.untilTask(cluster, ({ attempts }) => attempts > 0)
+  for (const machine of cluster.machines) machine.stepWallClock(dueMs - startedMs + 20 * 60_000)
+  await cluster.runFor(15_000)
+  const { task } = await backups.statusOf(cluster)
+  t.same([task?.kind, task?.endedMs], ['verify', undefined], 'a short wait is accepted')
+  cluster.repositories.callMs = 20
+  for (const machine of cluster.machines) machine.stepWallClock(10 * 60_000)
+  await backups.untilTask(cluster, ({ kind, endedMs }) => kind === 'backup' && !!endedMs)
+  t.equal(backups.backupsIn(cluster).length, 2)
+  t.match((await jangada(cluster, 'backup ls')).err, 'has given way to a scheduled backup')
+})
+
+await t.test('an archive that a restore would refuse is not called intact', async (t) => {
+  const { cluster } = await f.startWithWorker(yearly)
+  await f.backUp(cluster)
+  const { chunks } = backups.snapshotsIn(cluster).find(({ file }) => file === 'data.tar')!
+  chunks[0] = new Uint8Array(chunks[0]!.length)
+  const { error } = await backups.runTask(cluster, { kind: 'verify' })
+  t.match(error, { code: 'JGD_BACKUP_DAMAGED', message: 'data.tar' })
+})

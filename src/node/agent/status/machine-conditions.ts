@@ -49,7 +49,7 @@ import {
   type UnitLoad,
   updateOverload,
 } from '../../../core/conditions/overloaded.ts'
-import { poolCondition } from '../../../core/conditions/pool-unwritable.ts'
+import { poolCondition, poolHangsAfterMs } from '../../../core/conditions/pool-unwritable.ts'
 import {
   diskTimeoutMs,
   readOnlyFilesystemCondition,
@@ -130,7 +130,8 @@ export class MachineConditions {
   #firewallRules = initialFirewallState([])
   #readOnlyFilesystemCondition: ActiveCondition | undefined
   #poolCondition: ActiveCondition | undefined
-  #isCheckingPool = false
+  /** Set while a check of the pool runs. `seenMs` is monotonic. */
+  #poolCheck: { waitedMs: number; seenMs: number } | undefined
   #mountsCondition: ActiveCondition | undefined
   #nameServersCondition: ActiveCondition | undefined
   /** The times of the next checks, on the monotonic clock. */
@@ -300,7 +301,7 @@ export class MachineConditions {
       if (space === undefined) this.#diskFillingUp.state = initialFillingState([])
       else this.#updateFilling('state', space)
     })
-    void this.#checkPool()
+    void this.#checkPool(nowMs)
     for (const check of checks) await this.#safely(check)
   }
 
@@ -372,17 +373,26 @@ export class MachineConditions {
   }
 
   /** Nothing waits for this check, because it may have to mount the pool. Never rejects. */
-  async #checkPool(): Promise<void> {
+  async #checkPool(nowMs: number): Promise<void> {
     const { volumeStore, enginePath, name } = this.#options
-    if (this.#isCheckingPool || enginePath() === undefined) return
-    this.#isCheckingPool = true
+    const running = this.#poolCheck
+    if (running !== undefined) {
+      // A freeze of the whole machine must not use up the time.
+      running.waitedMs += Math.min(nowMs - running.seenMs, poolHangsAfterMs / 4)
+      running.seenMs = nowMs
+      if (running.waitedMs >= poolHangsAfterMs)
+        this.#poolCondition ??= poolCondition('WritesHang', name)
+      return
+    }
+    if (enginePath() === undefined) return
+    this.#poolCheck = { waitedMs: 0, seenMs: nowMs }
     await this.#safely(async () => {
       const fault = await volumeStore.findPoolFault()
       if (fault === this.#poolCondition?.reason) return
       this.#poolCondition = fault && poolCondition(fault, name)
       this.#updateIfKnown()
     })
-    this.#isCheckingPool = false
+    this.#poolCheck = undefined
   }
 
   #setWhyNotWritable(reason: string | undefined): void {

@@ -37,6 +37,7 @@ export function noVolumeStore(): VolumeStore {
     reserve: refuse,
     describe: refuse,
     readVolume: refuse,
+    checkArchive: refuse,
     writeVolume: refuse,
     install: refuse,
     release: refuse,
@@ -78,6 +79,8 @@ export class VolumeTools {
   stepMsMax = 20
   /** How long it takes to find the size of a volume. */
   measureMs = 0
+  /** How long `findPoolFault` takes. */
+  testWriteMs = 0
   /** Each stream that `send` has begun. */
   readonly sent: {
     readonly isIncremental: boolean
@@ -144,6 +147,7 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   async findPoolFault(): Promise<PoolFault | undefined> {
+    if (this.#tools.testWriteMs > 0) await this.#wait(0, this.#tools.testWriteMs)
     return this.#disk.isPoolReadOnly ? 'MountedReadOnly' : undefined
   }
 
@@ -159,6 +163,10 @@ export class SimulatedVolumeStore implements VolumeStore {
   async *readVolume(volume: string, tree: string | undefined, signal: AbortSignal): Bytes {
     await this.#step('read')
     yield* this.#chunks(archiveOf(this.#find(volume, tree).lines), signal)
+  }
+
+  async checkArchive(archive: Bytes, signal: AbortSignal): Promise<void> {
+    linesOf(await this.#collect(archive, signal))
   }
 
   async writeVolume(
