@@ -1,6 +1,7 @@
 /**
  * Prediction against outcome, with the production example and `x-failover`: asks `what-if` for each machine in turn, and
  * cuts its power. On each machine, a client writes numbered rows to PostgreSQL over one connection without time limits.
+ * It also serves responses that never end, which a client outside reads through Traefik.
  *
  *     npm run test:long -- predicted-failures     (as root)
  */
@@ -27,6 +28,10 @@ async function keep(name, use) {
     connection.release(true)
   }
 }
+const { createServer } = await import('node:http')
+const own = 'name-' + crypto.randomUUID()
+console.log(own)
+createServer((request, response) => response.write(own)).listen(8000)
 keep('listening', (connection) => connection.query('LISTEN news'))
 keep('writing', async (connection) => {
   await connection.query('CREATE TABLE IF NOT EXISTS beats (ms bigint)')
@@ -43,7 +48,8 @@ const override = `services:
     command: node writer.js
     restart: always
     init: true
-    networks: [data]
+    x-hosts: ['news.example.com:8000']
+    networks: [default, data]
     secrets: [db-password]
     environment: { PGHOST: db, PGUSER: postgres }
     deploy: { mode: global }
@@ -175,6 +181,30 @@ async function reportReconnections(t: Test, owner: string, cutMs: number, others
     }
 }
 
+/** Opens endless responses through `entry`, until four come from the victim. Resolves with a check that those have ended. */
+async function openStreams(victim: string, entry: string): Promise<() => Promise<boolean>> {
+  const name = (
+    await shell(victim, `docker logs ${containerOf('writer')} | grep '^name-' | tail -n 1`)
+  ).trim()
+  const files = `/run/stream-${victim}`
+  const curl = `curl -skN --resolve news.example.com:443:${rack.host(entry).address} https://news.example.com/`
+  const count = async (line: string) =>
+    Number(await shell(client, `grep -slx '${line}' ${files}.* | wc -l`))
+  let opened = 0
+  await eventually('the responses have begun', async () => {
+    if ((await count(name)) >= 4) return true
+    opened += 1
+    await rack.sh(client, [
+      'systemd-run',
+      'sh',
+      '-c',
+      `(${curl}; echo ' ended') >${files}.${opened}`,
+    ])
+    return false
+  })
+  return async () => (await count(name)) === 0
+}
+
 await t.test('the shop starts', { timeout }, async (t) => {
   await jangada(rack, 'n1', 'address', 'add', address)
   await rack.sh('n1', ['cp', '-r', `${examplesDirectory}/shop`, '/run/shop'])
@@ -194,6 +224,7 @@ for (const victim of clusterHosts)
   await t.test(`the loss of ${victim} is as predicted`, { timeout }, async (t) => {
     const others = clusterHosts.filter((host) => host !== victim)
     await waitUntilSafe()
+    const haveStreamsEnded = await openStreams(victim, others[0]!)
     const before = await containersOn(clusterHosts)
     t.comment(await jangada(rack, victim, 'machine', 'what-if', victim))
     const answer = await jangada(rack, victim, 'machine', 'what-if', victim, '--json')
@@ -210,6 +241,10 @@ for (const victim of clusterHosts)
     await compareRows(t, failover?.lossMs ?? 0, lastCutMs, others)
     for (const { to = '' } of loss.addresses)
       t.match(await shell(to, `ip route get ${address}`), /^local /, 'the address')
+    await eventually('the responses through the proxy have ended', haveStreamsEnded)
+    t.comment(
+      `the responses through the proxy have ended within ${Date.now() - cutMs} ms of the cut`,
+    )
     lastCutMs = cutMs
     await rack.powerOn(victim)
   })
