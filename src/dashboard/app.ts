@@ -11,6 +11,7 @@ import { jobPage, jobsPage } from './pages/jobs.ts'
 import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
 import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
 import { unitPage } from './pages/units.ts'
+import { whatIfPage } from './pages/what-if.ts'
 import { join, mark, status } from './parts.ts'
 
 const { a, b, div, footer, header, img, main, nav, p, span } = tags
@@ -25,6 +26,7 @@ const tabs = {
   members: 'Members',
   boots: 'Boots',
   volumes: 'Volumes',
+  'what-if': 'What if',
   keys: 'Keys',
   settings: 'Settings',
 } as const
@@ -106,6 +108,8 @@ function pageOf({ page, frame }: View): Markup {
       return bootsPage(page, frame)
     case 'volumes':
       return volumesPage(page)
+    case 'what-if':
+      return whatIfPage(page)
     case 'keys':
       return h(KeysList, page)
     case 'settings':

@@ -120,7 +120,7 @@ const replicaWaitMs = 500
 /** The other parts of the node that its controllers use while it leads. */
 export type LeaderParts = Pick<
   LeaderControllersOptions,
-  'autoscaling' | 'jobs' | 'power' | 'resolveImage'
+  'askMachine' | 'autoscaling' | 'blobs' | 'jobs' | 'power' | 'resolveImage'
 >
 
 export interface ClusterCoreOptions {
@@ -359,7 +359,10 @@ export class ClusterCore {
       secondClusterHandler(this.#secondClusterContext()),
       handle(identityCall, (request, context) => this.#answerIdentity(request, context)),
       handle(explainCall, (unit) => this.#leaderControllers?.explain(unit) ?? null),
-      handle(forecastCall, () => this.#leaderControllers?.forecast() ?? null),
+      handle(
+        forecastCall,
+        ({ withLosses }) => this.#leaderControllers?.forecast(withLosses) ?? null,
+      ),
       handle(quorumCall, () => this.#ownQuorum()),
     ]
   }
@@ -751,7 +754,8 @@ export class ClusterCore {
 
   readonly askScheduler = (unit: string) => this.forwarder.callLeader(explainCall, unit)
 
-  readonly askForecast = () => this.forwarder.callLeader(forecastCall, {})
+  readonly askForecast = (withLosses: boolean) =>
+    this.forwarder.callLeader(forecastCall, { withLosses })
 
   #ownQuorum(): QuorumReport {
     const report = this.#leaderControllers?.quorum()

@@ -30,6 +30,7 @@ import { Jobs } from './leader/jobs/jobs.ts'
 import type { NodeLogs } from './logs/node-logs.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
+import { findNeedsHandler } from './what-if/calls.ts'
 import { PeerImages } from './peer-images/peer-images.ts'
 import type { BmcCalls } from './power/bmc-calls.ts'
 import type { MachinePower } from './power/machine-power.ts'
@@ -103,6 +104,7 @@ export function handlersOf(context: PartContext, parts: Parts): readonly Handler
     ...Object.values(parts).flatMap((part) => (part && 'handlers' in part ? part.handlers() : [])),
     ...auditHandlers(parts.audit),
     ownImageHandler(store),
+    findNeedsHandler(context.engine.containers, context.host),
     inspectionHandler(inspect),
     handle(bootsCall, () => ({ wallMs: clock.wallMs(), boots: boots() })),
     handle(wakeCall, wake),
@@ -125,6 +127,8 @@ function wakeFrom({ machineCalls }: Parts): SendWakeOnLanFrom {
 
 export function leaderPartsOf({ engine }: PartContext, parts: Parts): LeaderParts {
   return {
+    blobs: parts.blobs,
+    askMachine: parts.machineCalls.ask,
     jobs: parts.jobs,
     autoscaling: parts.autoscaling,
     power: {

@@ -73,6 +73,7 @@ const pages = {
   members: ['/members', 'up to date'],
   boots: ['/boots', '7c3e7c3e'],
   volumes: ['/volumes', 'first copy'],
+  'what-if': ['/what-if', 'is only on n3'],
   keys: ['/keys?name=/config/shop/currency', 'EUR'],
   settings: ['/settings', 'admission'],
 } as const

@@ -152,6 +152,8 @@ export interface ProcessOptions {
 }
 
 export class SimulatedProcess {
+  /** By path: the files that units may name. */
+  readonly hostFiles = new Map<string, string>()
   readonly clock: SimulatedClock
   readonly entropy: Entropy
   readonly #options: ProcessOptions
@@ -410,7 +412,7 @@ export class SimulatedProcess {
       }),
       reservePorts: async () => true,
       containersWithProcesses: async (ids) => this.#options.containersWithProcesses(ids),
-      readTextFile: async () => null,
+      readTextFile: async (path) => this.hostFiles.get(path) ?? null,
       exit: (code, reason) => {
         this.#end(`exit ${code}: ${reason}`)
         throw new Error('the process has ended')

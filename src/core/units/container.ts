@@ -47,7 +47,7 @@ export type PlannedUnit = Pick<
  * The file in which CoreOS kept the machine's addresses (`machineVariables`). Jangada sets those variables even on a
  * machine without this file.
  */
-const coreosEnvironment = '/etc/environment'
+export const coreosEnvironment = '/etc/environment'
 
 type Specifiers = Resolver['specifier']
 

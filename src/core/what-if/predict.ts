@@ -9,6 +9,7 @@ import { deadlinesOf, Rehearsal } from './rehearsal.ts'
 import type {
   Cause,
   Container,
+  LocalNeed,
   Loss,
   LossFacts,
   Prediction,
@@ -157,17 +158,36 @@ function whyNoStart(unit: string, after: Aftermath): Cause | undefined {
   const { facts, loss, rehearsal } = after
   const machine = rehearsal?.machineOf(unit)
   if (machine === undefined || !rehearsal?.placedMs.has(unit)) return undefined
-  const { neighbours, blobs, image } = facts.startNeedsOf(unit)
+  const { neighbours, blobs, image, files } = facts.startNeedsOf(unit, machine)
   if (blobs.some((digest) => loss.blobs.has(digest)))
     return { reason: 'no other member has its files or its built image yet' }
-  if (image?.holders.every((id) => loss.machines.has(id)))
-    return {
-      reason: `no other machine has its image ${image.name}, which is not pulled from a registry`,
-      hint: 'load the image on the other machines',
-    }
+  if (image?.sources.every((id) => loss.machines.has(id))) {
+    const cause = whyLacking(machine, { kind: 'image', name: image.name }, after)
+    if (cause !== undefined) return cause
+  }
+  for (const name of files) {
+    const cause = whyLacking(machine, { kind: 'file', name }, after)
+    if (cause !== undefined) return cause
+  }
   const missing = neighbours.find((name) => !runsOn(machine, name, after))
   if (missing === undefined) return undefined
   return { reason: `it needs ${missing} on its new machine ${namesOf([machine], after).join()}` }
+}
+
+function whyLacking(machine: string, need: LocalNeed, after: Aftermath): Cause | undefined {
+  const presence = after.loss.presenceOn(machine, need)
+  if (presence === 'present') return undefined
+  const { kind, name } = need
+  const to = namesOf([machine], after).join()
+  if (presence === 'unknown')
+    return { reason: `${to} does not answer, and may lack the ${kind} ${name}` }
+  const reason = `its new machine ${to} lacks the ${kind} ${name}`
+  if (kind === 'file')
+    return { reason, hint: 'copy the file to the other machines, or use a secret' }
+  return {
+    reason: `${reason}, which is not pulled from a registry`,
+    hint: 'load the image on the other machines',
+  }
 }
 
 /** `name` is that of a unit or a template. */

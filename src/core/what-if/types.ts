@@ -25,9 +25,19 @@ export interface StartNeeds {
   /** Units or templates that must run on the same machine. */
   readonly neighbours: readonly string[]
   readonly blobs: readonly string[]
-  /** Only for an image that came from no registry. */
-  readonly image?: { readonly name: string; readonly holders: readonly string[] }
+  /** Only for an image that comes from no registry. `sources` have a container of it, and could give it to the machine. */
+  readonly image?: { readonly name: string; readonly sources: readonly string[] }
+  /** The paths of the files that the agent reads on the machine. */
+  readonly files: readonly string[]
 }
+
+/** No record says whether a machine has this. */
+export interface LocalNeed {
+  readonly kind: 'image' | 'file'
+  readonly name: string
+}
+
+export type Presence = 'present' | 'absent' | 'unknown'
 
 export interface Fence {
   readonly unit: UnitName
@@ -46,13 +56,14 @@ export interface LossFacts extends HolderInput {
   /** One for each bundle of volumes. */
   readonly situations: readonly Situation[]
   readonly services: readonly ServiceFacts[]
-  readonly startNeedsOf: (unit: string) => StartNeeds
+  readonly startNeedsOf: (unit: string, machine: string) => StartNeeds
 }
 
 export interface Loss {
   readonly machines: ReadonlySet<string>
   /** The digests of the blobs that no other member has. */
-  readonly blobs: ReadonlySet<string>
+  readonly blobs: Pick<ReadonlySet<string>, 'has'>
+  readonly presenceOn: (machine: string, need: LocalNeed) => Presence
 }
 
 /** Why a container does not come back. */

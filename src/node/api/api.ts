@@ -6,6 +6,7 @@ import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
 import { drainRoutes } from './machines/drain.ts'
+import { forecastRoutes } from './machines/forecast.ts'
 import { whatIfRoutes } from './machines/what-if.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
 import { bmcRoutes, machineBmcRoutes } from './machines/bmcs.ts'
@@ -103,6 +104,7 @@ const mainRoutes = [
   drainRoutes,
   leaveRoutes,
   whatIfRoutes,
+  forecastRoutes,
   rebalanceRoutes,
   usageRoutes,
   metricsRoutes,

@@ -117,7 +117,7 @@ export interface ApiContext {
   /** Calls `PlacementController.explain` on the leader. Rejects as `quorum` does. */
   readonly askScheduler: (unit: string) => Promise<Explanation | null>
   /** Calls `Forecast.summary` on the leader. Rejects as `quorum` does. Absent only in tests. */
-  readonly askForecast?: () => Promise<ForecastSummary | null>
+  readonly askForecast?: (withLosses: boolean) => Promise<ForecastSummary | null>
   /** The output of units on any machine. */
   readonly logs: LogAccess
   /**

@@ -42,13 +42,15 @@ import type { Jobs } from './jobs/jobs.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import { Forecast } from './alerts/forecast.ts'
+import type { PredictorCalls } from '../what-if/predictor.ts'
 import { ProxyController } from './proxy.ts'
 import { VolumeController } from './volumes/controller.ts'
 import { type BackupControllerOptions, backupController } from './backups.ts'
 
 const barrierRetryMs = 20
 
-export interface LeaderControllersOptions extends BackupControllerOptions {
+export interface LeaderControllersOptions
+  extends BackupControllerOptions, Required<PredictorCalls> {
   readonly context: ControllerContext
   readonly term: Term
   readonly table: HeartbeatTable
@@ -80,7 +82,7 @@ export class LeaderControllers {
   #leases: LeaseController | undefined
   #voters: VotersController | undefined
   #placement: PlacementController | undefined
-  #forecast: Forecast | undefined
+  #alerts: AlertController | undefined
 
   constructor(options: LeaderControllersOptions) {
     this.#options = options
@@ -124,7 +126,7 @@ export class LeaderControllers {
 
   explain = (unit: string) => this.#placement?.explain(unit)
 
-  forecast = () => this.#forecast?.summary()
+  forecast = (withLosses: boolean) => this.#alerts?.forecast(withLosses)
 
   handleApplied(command: Command): void {
     this.#leases?.handleApplied(command)
@@ -169,7 +171,7 @@ export class LeaderControllers {
   /** In the order of their start. Those that a failover needs come first. */
   #createControllers(leaderTerm: LeaderTerm): readonly Controller[] {
     const options = { ...this.#options, leaderTerm }
-    const { context, autoscaling, jobs, resolveImage } = options
+    const { context, autoscaling, jobs, resolveImage, blobs, askMachine } = options
     const clocks = new MemberClocks({ ...options, clock: context.clock }, leaderTerm.electedMs)
     const { conditions, endedUnits, liveness } = this.#createLiveness(leaderTerm, clocks)
     const leases = new LeaseController(context, leaderTerm)
@@ -186,8 +188,9 @@ export class LeaderControllers {
       { ...context, ...options.certificates },
       leaderTerm,
     )
-    const forecast = new Forecast(context, leaderTerm)
-    this.#forecast = forecast
+    const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)
+    const sources = { placement, quorum, certificates, forecast, model }
+    this.#alerts = new AlertController(context, leaderTerm, sources)
     this.#liveness = liveness
     this.#leases = leases
     this.#placement = placement
@@ -210,7 +213,7 @@ export class LeaderControllers {
       autoscaling.createController(context, leaderTerm),
       new Deliveries(context, leaderTerm, options.send),
       certificates,
-      new AlertController(context, leaderTerm, { placement, quorum, certificates, forecast }),
+      this.#alerts,
       jobs.createController({ ...context, imageChecks: rollout.imageChecks }, leaderTerm, clocks),
       new ScheduleController(context, leaderTerm, clocks),
       backupController(context, leaderTerm, clocks, options),

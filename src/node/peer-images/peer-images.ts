@@ -9,9 +9,9 @@ import * as Type from 'typebox'
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
-import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { MachineSummary } from '../../core/records/summaries.ts'
+import { maySendImages } from '../../core/trust/image-sender.ts'
 import type { ImageArchives } from '../../ports/files/blobs.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
@@ -23,7 +23,6 @@ import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import { findImagesCall } from '../what-if/calls.ts'
 import { bytesSchema, defineCall, defineStreamingCall, type RequestOf } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler, handleStreaming } from '../wire/handlers.ts'
@@ -153,17 +152,10 @@ export class PeerImages {
   handlers(): readonly Handler[] {
     return [
       handle(locateCall, ({ name }, { peer }) => this.#locate(name, peer.machineId)),
-      handle(findImagesCall, ({ names }) => this.#find(names)),
       handleStreaming(readCall, (request, { peer }, signal) =>
         this.#send(request, peer.machineId, signal),
       ),
     ]
-  }
-
-  async #find(names: readonly string[]): Promise<string[]> {
-    const found: string[] = []
-    for (const name of names) if ((await this.#idOf(name)) !== undefined) found.push(name)
-    return found
   }
 
   /**
@@ -267,22 +259,10 @@ export class PeerImages {
     ).flat()
   }
 
-  /**
-   * A restricted worker is not allowed to send images: an attacker there could replace an image, and so run code in the
-   * containers of other machines. A machine with restricted labels may have private images, which stay among machines
-   * with those labels.
-   */
   #maySend(sourceId: string, receiverId: string): boolean {
     const [source, receiver] = [sourceId, receiverId].map((id) => this.#options.core.machine(id))
     if (source === undefined || receiver === undefined || sourceId === receiverId) return false
-    return (
-      source.status === 'ready' &&
-      source.architecture === receiver.architecture &&
-      !this.#options.core.isRestrictedMachine(sourceId) &&
-      Object.entries(source.metadata).every(
-        ([label, value]) => !isRestrictedLabel(label) || receiver.metadata[label] === value,
-      )
-    )
+    return maySendImages(source, receiver, this.#options.core.isRestrictedMachine(sourceId))
   }
 
   /** Rejects with JGD_FORBIDDEN if the machine is a restricted worker, and none of its units uses the image. */

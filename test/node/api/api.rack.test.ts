@@ -103,6 +103,7 @@ await t.test('units', async (t) => {
   await api.call('planRebalance')
   await api.call('predictLosses')
   await api.call('getLossSummary')
+  await api.call('getWorstLosses')
   await api.call('moveUnit', web)
   const changes = { units: [{ name: 'nowhere.service' }, { name: 'absent.service' }] }
   await api.call('changeUnits', { query: { action: 'submit' }, body: changes })

@@ -1,9 +1,10 @@
 /** What the generated clusters of `test/sim/what-if.sim.test.ts` lack. */
 import t from 'tap'
-import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
-import { predictLoss } from '../../../src/core/what-if/predict.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 import type { WhatIfResponse } from '../../../src/node/api/machines/response-schemas.ts'
-import { readLoss, readLossFacts } from '../../../src/node/what-if/facts.ts'
+import { readLossFacts } from '../../../src/node/what-if/facts.ts'
+import { Predictor } from '../../../src/node/what-if/predictor.ts'
+import type { LossFacts } from '../../../src/core/what-if/types.ts'
 import { TimeSlices } from '../../../src/ports/time-slices.ts'
 import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
@@ -63,16 +64,26 @@ t.test('files on one member, and a spare machine that is off', async (t) => {
   const context = { clock, store: core!.store, log: logTo(() => undefined) }
   const facts = await settled(cluster, readLossFacts(context, new TimeSlices(clock)))
   const [m1, m2, m3] = cluster.machines.map(({ id }) => id)
-  const loss = await readLoss({ findOnlyOn: async () => new Set(['new']) }, facts, new Set([m1!]))
-  const startNeedsOf = () => ({ neighbours: [], blobs: ['new'] })
-  t.match(runWithoutYielding(predictLoss({ ...facts, startNeedsOf }, loss)).services, [
+  const calls = {
+    blobs: { findOnlyOn: async () => new Set(['new']) },
+    askMachine: async () => [true],
+  }
+  const predict = (changed: LossFacts) =>
+    settled(
+      cluster,
+      new Predictor({ ...context, ...calls }, changed, new TimeSlices(clock)).predict({
+        machines: new Set([m1!]),
+      }),
+    )
+  const startNeedsOf = () => ({ neighbours: [], blobs: ['new'], files: [] })
+  t.match((await predict({ ...facts, startNeedsOf })).services, [
     { outcome: 'down', reason: /its files/ },
   ])
   const machines = facts.snapshot.machines.map((each) =>
     each.id === m3 ? ({ ...each, status: 'lost', power: 'off' } as const) : each,
   )
   const withSpare = { ...facts, voters: [m2!], snapshot: { ...facts.snapshot, machines } }
-  t.match(runWithoutYielding(predictLoss(withSpare, loss)), { survives: true, woken: ['m3'] })
+  t.match(await predict(withSpare), { survives: true, woken: ['m3'] })
 })
 
 t.test('a unit stays down if it needs a neighbour that cannot follow', async (t) => {
@@ -85,4 +96,75 @@ t.test('a unit stays down if it needs a neighbour that cannot follow', async (t)
   cluster.machines[1]!.losePower()
   await cluster.runFor(5000)
   t.same(machinesRunning(cluster, 'app.service'), [])
+})
+
+/** `app.service` runs on m1, and can go only to m3. The image is on m1 and m2. */
+async function startWithLoadedImage(flags: string) {
+  const cluster = await startVolumeCluster()
+  const [m1, m2] = cluster.machines
+  const image = 'own:1'
+  for (const each of [m1, m2]) each!.engine.imageStore.add(image)
+  await startUnit(cluster, 'app.service', unitFile('MachineMetadata=disk=ssd', { image, flags }))
+  await cluster.runFor(2000)
+  return cluster
+}
+
+for (const [title, flags, isUsed, outcome] of [
+  ['an image that lies unused on a third machine does not help', '', false, 'down'],
+  ['an image is copied from a third machine that runs it', '', true, 'restarts'],
+  ['an image is not copied for a unit with --pull=never', '--pull=never', true, 'down'],
+] as const) {
+  t.test(title, async (t) => {
+    const cluster = await startWithLoadedImage(flags)
+    const other = unitFile('MachineMetadata=disk=hdd', { image: 'own:1' })
+    if (isUsed) await startUnit(cluster, 'other.service', other)
+    await cluster.runFor(2000)
+    t.same(machinesRunning(cluster, 'app.service'), ['m1'])
+    t.match((await whatIf(cluster, 'm1'))?.services, [{ outcome }])
+    cluster.machines[0]!.losePower()
+    await cluster.runFor(20_000)
+    t.same(machinesRunning(cluster, 'app.service'), outcome === 'down' ? [] : ['m3'])
+  })
+}
+
+t.test('a machine that does not answer is not said to lack an image', async (t) => {
+  const cluster = await startWithLoadedImage('')
+  const { engine } = cluster.machines[2]!
+  const { imageId } = engine
+  const askWhileSilent = async () => {
+    engine.imageId = () => Promise.reject(new JangadaError('JGD_ENGINE_DOWN', 'no answer'))
+    const loss = await whatIf(cluster, 'm1')
+    engine.imageId = imageId
+    return loss?.services
+  }
+  t.match(await askWhileSilent(), [{ reason: /^m3 does not answer/, hint: undefined }])
+  const there = `MachineID=${cluster.machines[2]!.id}`
+  await startUnit(cluster, 'other.service', unitFile(there, { image: 'own:1' }))
+  await cluster.runFor(3000)
+  t.match(await askWhileSilent(), [{ outcome: 'restarts' }], 'its container proves the image')
+})
+
+t.test('a service stays down if only its machine has its environment file', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const [m1, m2] = cluster.machines
+  const units = {
+    flag: { flags: '--env-file /etc/app.env' },
+    key: { service: 'EnvironmentFile=/etc/app.env' },
+    optional: { service: 'EnvironmentFile=-/etc/app.env\nEnvironmentFile=/etc/environment' },
+  }
+  m2!.process!.hostFiles.set('/etc/app.env', 'PASSWORD=1')
+  for (const [name, options] of Object.entries(units))
+    await startUnit(cluster, `${name}.service`, unitFile('Prefer=disk=hdd', options))
+  await cluster.runFor(2000)
+  m1!.process!.hostFiles.set('/etc/app.env', 'PASSWORD=1')
+  t.match(await whatIf(cluster, 'm2'), { survives: true })
+  m1!.process!.hostFiles.clear()
+  const down = { outcome: 'down', reason: 'its new machine m1 lacks the file /etc/app.env' }
+  t.match((await whatIf(cluster, 'm2'))?.services, [down, down, { outcome: 'restarts' }])
+  m2!.losePower()
+  await cluster.runFor(5000)
+  t.same(
+    Object.keys(units).map((name) => machinesRunning(cluster, `${name}.service`)),
+    [[], [], ['m1']],
+  )
 })

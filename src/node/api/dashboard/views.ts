@@ -19,6 +19,7 @@ export const pagePaths = {
   members: '/members',
   boots: '/boots',
   volumes: '/volumes',
+  'what-if': '/what-if',
   keys: '/keys',
   settings: '/settings',
 } as const
@@ -96,6 +97,7 @@ export type Page =
   | MembersPage
   | BootsPage
   | VolumesPage
+  | WhatIfPage
   | KeysPage
   | SettingsPage
   | NoticePage
@@ -582,4 +584,33 @@ export interface SettingsPage {
 export interface Renderer {
   /** A whole HTML document. */
   renderDocument(screen: Screen): string
+}
+
+/** What the loss of one machine does. */
+export interface LossItem {
+  readonly machine: string
+  readonly survives: boolean
+  readonly text: string
+  readonly services: readonly {
+    readonly name: string
+    readonly health: Health
+    readonly text: string
+  }[]
+  /** The number of affected services that are left out. */
+  readonly more: number
+}
+
+export interface WhatIfPage {
+  readonly kind: 'what-if'
+  /** Null while the leader has no answer. */
+  readonly last: {
+    readonly ageMs: number
+    readonly isCurrent: boolean
+    /** How many were checked. */
+    readonly machines: number
+    readonly critical: readonly string[]
+    /** The rows and the columns of the picture, the worst first. */
+    readonly services: readonly string[]
+    readonly losses: readonly LossItem[]
+  } | null
 }

@@ -1,5 +1,6 @@
 /** The API's predictions of the loss of machines. */
 import * as Type from 'typebox'
+import { keptLossSchema } from '../../leader/alerts/worst-losses.ts'
 import { boolean, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import type { Shape } from '../responses.ts'
 
@@ -47,18 +48,30 @@ export const whatIfResponseSchema = namedSchema('WhatIfResponse', 'The predicted
 })
 export type WhatIfResponse = Shape<typeof whatIfResponseSchema>
 
+const forecastFields = {
+  critical: strings('The names of the machines whose loss the cluster would not survive.'),
+  ageMs: integer('How long ago the leader began this prediction.'),
+  isCurrent: boolean('False if the cluster has changed since, or a copy has grown too old.'),
+}
+
+export const keptLossesSchema = namedSchema('KeptLosses', 'Empty while no leader has an answer.', {
+  last: Optional(
+    Type.Object(
+      {
+        ...forecastFields,
+        machines: integer('How many machines were checked.'),
+        losses: list(keptLossSchema, 'The worst losses of a single machine, the worst first.'),
+      },
+      { description: 'The last prediction.' },
+    ),
+  ),
+})
+export type KeptLosses = Shape<typeof keptLossesSchema>
+
 export const forecastResponseSchema = namedSchema(
   'LossSummary',
   'Empty for a limited token, and while no leader has an answer.',
   {
-    last: Optional(
-      Type.Object(
-        {
-          critical: strings('The names of the machines whose loss the cluster would not survive.'),
-          ageMs: integer('How long ago that was known to be true.'),
-        },
-        { description: 'The last prediction.' },
-      ),
-    ),
+    last: Optional(Type.Object(forecastFields, { description: 'The last prediction.' })),
   },
 )

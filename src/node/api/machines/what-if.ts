@@ -1,20 +1,15 @@
 /** Predicts the loss of machines: see `core/what-if`. Limited tokens get no answer, because it depends on all units. */
 import * as Type from 'typebox'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { failureDomain, failureDomainLabel } from '../../../core/voters/domain.ts'
-import { predictLoss } from '../../../core/what-if/predict.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { findImagesCall } from '../../what-if/calls.ts'
-import { readLoss, readLossFacts } from '../../what-if/facts.ts'
+import { readLossFacts } from '../../what-if/facts.ts'
+import { Predictor } from '../../what-if/predictor.ts'
 import type { ApiContext } from '../context.ts'
-import { permissionsOf, type Route, route } from '../route.ts'
+import { type Route, route } from '../route.ts'
 import { findMachine } from './find-machine.ts'
-import {
-  forecastResponseSchema,
-  type WhatIfResponse,
-  whatIfResponseSchema,
-} from './response-schemas.ts'
+import { type WhatIfResponse, whatIfResponseSchema } from './response-schemas.ts'
 
 /** A label names more machines at once. */
 const namedMax = 64
@@ -47,24 +42,6 @@ export const whatIfRoutes = (context: ApiContext): Route[] => [
     },
     handler: ({ query, client }) => answer(context, query.machine ?? [], client.disconnectSignal),
   }),
-  route({
-    method: 'GET',
-    url: '/v1/what-if/summary',
-    access: 'monitor',
-    allowsLimitedTokens: true,
-    schema: {
-      operationId: 'getLossSummary',
-      summary: "The leader's last prediction for the loss of any one machine",
-      responses: { 200: forecastResponseSchema },
-    },
-    handler: async ({ caller }) => {
-      if (permissionsOf(caller).limits !== undefined) return {}
-      const last = await context.askForecast?.().catch((error: unknown) => {
-        if (!isJangadaError(error)) throw error
-      })
-      return last ? { last } : {}
-    },
-  }),
 ]
 
 async function answer(
@@ -73,18 +50,15 @@ async function answer(
   signal: AbortSignal,
 ): Promise<WhatIfResponse> {
   const slices = new TimeSlices(context.clock)
-  const facts = await readLossFacts(
-    { ...context, findImages: (id, names) => context.askMachine(id, findImagesCall, { names }) },
-    slices,
-  )
+  const facts = await readLossFacts(context, slices)
+  const predictor = new Predictor(context, facts, slices)
   const all = facts.machines
     .filter(({ status }) => status !== 'left')
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const losses: WhatIfResponse['losses'][number][] = []
   for (const { name, machines } of named.length > 0 ? [together(named, all)] : inTurn(all)) {
     if (signal.aborted) throw new JangadaError('JGD_SHUTTING_DOWN', 'the request has ended')
-    const loss = await readLoss(context.blobs, facts, new Set(machines.map(({ id }) => id)))
-    const prediction = await slices.runToEnd(predictLoss(facts, loss))
+    const prediction = await predictor.predict({ machines: new Set(machines.map(({ id }) => id)) })
     losses.push({ name, machines: machines.map((each) => each.name), ...prediction })
   }
   return { survives: losses.every(({ survives }) => survives), losses }

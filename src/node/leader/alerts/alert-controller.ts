@@ -72,6 +72,8 @@ export class AlertController {
     })
   }
 
+  forecast = (withLosses: boolean) => this.#facts?.forecast(withLosses)
+
   async #evaluateAll(): Promise<void> {
     const { signal } = this.#leaderTerm
     if (this.#facts === undefined) {

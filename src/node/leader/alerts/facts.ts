@@ -26,14 +26,15 @@ import {
   volumeStores,
 } from '../../../core/records/keyspace.ts'
 import { defaults } from '../../../core/records/settings.ts'
-import { copiesOf, copyAgeMsMax, volumeFactsOf } from '../../../core/volumes/copies.ts'
+import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
-import type { Forecast, ForecastInput } from './forecast.ts'
+import type { Forecast, ForecastInput, ForecastSummary } from './forecast.ts'
 import { targetKeyOf } from '../../backups/tasks.ts'
 
 /** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
@@ -49,7 +50,8 @@ export interface AlertSources {
   >
   readonly quorum: () => QuorumReport
   readonly certificates: Pick<CertificateController, 'facts'>
-  readonly forecast: Pick<Forecast, 'update'>
+  readonly forecast: Pick<Forecast, 'update' | 'summary'>
+  readonly model: Pick<ClusterModel, 'states'>
 }
 
 export class FactSource {
@@ -91,11 +93,15 @@ export class FactSource {
   read(): ClusterFacts | undefined {
     const facts = this.#readRecords()
     if (facts === undefined) return undefined
-    return { ...facts, brokenPromises: this.#sources.forecast.update(this.#forecastInput(facts)) }
+    return { ...facts, brokenPromises: this.#sources.forecast.update(this.#forecastInput()) }
   }
 
-  /** Each round of a standby changes its report, so only a copy that becomes recent or too old counts as a change. */
-  #forecastInput({ volumes: copies, voters, machines }: ClusterFacts): ForecastInput {
+  /** Compares the last prediction with the records as they are now. */
+  forecast(withLosses: boolean): ForecastSummary | null {
+    return this.#sources.forecast.summary(this.#forecastInput(), withLosses)
+  }
+
+  #forecastInput(): ForecastInput {
     const { records } = this.#sources.placement
     const own = this.#views
     const views = [
@@ -106,14 +112,17 @@ export class FactSource {
       own.volumes,
       own.sets,
       own.addresses,
-      own.serviceStatuses,
+      own.members,
+      own.schedules,
+      this.#sources.model.states,
     ]
-    const recent = copies.sets.map((set) =>
-      copiesOf(set, copies).map(({ ageMs = Infinity }) => ageMs <= copyAgeMsMax(set.policy)),
-    )
+    const voters = this.#sources
+      .quorum()
+      .members.flatMap((each) => (each.isVoter ? each.memberId : []))
     return {
-      version: JSON.stringify([views.map(({ revision }) => revision), voters, recent]),
-      machines: machines.filter(({ status }) => status !== 'left').length,
+      version: JSON.stringify([views.map(({ revision }) => revision), voters]),
+      report: (machine) => own.reports.get(machine)?.value,
+      machines: records.machines.values.filter(({ status }) => status !== 'left').length,
       units: Math.max(records.units.items.size, records.placements.items.size),
     }
   }

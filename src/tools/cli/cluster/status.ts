@@ -81,13 +81,16 @@ async function readWhatIfRows(node: NodeClient, { stale, leader }: Report): Prom
     if (!isJangadaError(error)) throw error
   })
   if (summary?.last === undefined) return []
-  const { critical, ageMs } = summary.last
+  const { critical, ageMs, isCurrent } = summary.last
   const age = `as of ${durationText(ageMs)} ago`
-  const text =
-    critical.length === 0
-      ? `survives the loss of any one machine, ${age}; images and files are not checked`
-      : `does not survive the loss of ${listNames(critical, ' or ')}, ${age}; see jangada machine what-if`
-  return [['what if', text]]
+  const next = 'see jangada machine what-if'
+  const loss = `the loss of ${listNames(critical, ' or ')}`
+  if (!isCurrent) {
+    const before = critical.length === 0 ? 'no problem' : `a problem with ${loss}`
+    return [['what if', `not checked since the last change (${before} ${age}); ${next}`]]
+  }
+  if (critical.length > 0) return [['what if', `does not survive ${loss}, ${age}; ${next}`]]
+  return [['what if', `survives the loss of any one machine, ${age}`]]
 }
 
 function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report): string {

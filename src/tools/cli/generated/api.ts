@@ -1882,6 +1882,41 @@ export interface JobsResponse {
   jobs: readonly JobSummary[]
 }
 
+/** Empty while no leader has an answer. */
+export interface KeptLosses {
+  /** The last prediction. */
+  last?: {
+    /** The names of the machines whose loss the cluster would not survive. */
+    critical: readonly string[]
+    /** How long ago the leader began this prediction. */
+    ageMs: number
+    /** False if the cluster has changed since, or a copy has grown too old. */
+    isCurrent: boolean
+    /** How many machines were checked. */
+    machines: number
+    /** The worst losses of a single machine, the worst first. */
+    losses: readonly {
+      /** The name of the machine. */
+      machine: string
+      /** The cluster survives its loss. */
+      survives: boolean
+      /** What happens to the quorum and the floating addresses. */
+      text: string
+      /** How many services the loss affects. */
+      affected: number
+      /** The worst first. All losses together name at most 48 services. */
+      services: readonly {
+        /** The name of its template, or of its only unit. */
+        service: string
+        /** `fails`: it stays down, does not fail over, or lacks a dependency. `pauses`: it starts elsewhere. */
+        effect: 'fails' | 'pauses' | 'serves'
+        /** The outcome and its reason. */
+        text: string
+      }[]
+    }[]
+  }
+}
+
 /** The result of a compare-and-swap. */
 export interface KvCasResponse {
   /** The key was as expected, and was written. */
@@ -2193,8 +2228,10 @@ export interface LossSummary {
   last?: {
     /** The names of the machines whose loss the cluster would not survive. */
     critical: readonly string[]
-    /** How long ago that was known to be true. */
+    /** How long ago the leader began this prediction. */
     ageMs: number
+    /** False if the cluster has changed since, or a copy has grown too old. */
+    isCurrent: boolean
   }
 }
 
@@ -5634,6 +5671,11 @@ export abstract class Operations {
   /** The leader's last prediction for the loss of any one machine. */
   getLossSummary(): Promise<LossSummary> {
     return this.requestJson({ method: 'GET', path: `/v1/what-if/summary` })
+  }
+
+  /** The worst outcomes in the leader's last prediction. */
+  getWorstLosses(): Promise<KeptLosses> {
+    return this.requestJson({ method: 'GET', path: `/v1/what-if/worst` })
   }
 
   /** Lists the units that would be placed better elsewhere. */

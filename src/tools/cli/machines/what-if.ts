@@ -1,8 +1,7 @@
-import { assertNever } from '../../../base/assert.ts'
+import { describeCluster, describeService, fails } from '../../../base/machines/loss-text.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { WhatIfResponse } from '../../../node/api/machines/response-schemas.ts'
 import { defineCommand } from '../command.ts'
-import { countText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
@@ -12,9 +11,6 @@ type Service = Loss['services'][number]
 
 /** As for a unit that no machine can run. A script can tell it from a failure of the command. */
 const doesNotSurviveCode = 3
-
-const fails = ({ outcome, brokenPromise }: Service): boolean =>
-  outcome === 'down' || brokenPromise !== undefined
 
 const serviceColumns: readonly Column<Service>[] = [
   { name: 'service', cell: ({ service }) => service },
@@ -62,18 +58,9 @@ function printOverview(args: TableArguments, { losses }: WhatIfResponse): void {
   ])
 }
 
-function printLoss(args: TableArguments, { services, keepsQuorum, addresses, woken }: Loss): void {
-  if (services.length > 0) printTable(args, serviceColumns, services)
-  if (!args.legend) return
-  const sentences = [
-    ...(services.length === 0 ? ['No service is affected.'] : []),
-    keepsQuorum ? 'The quorum holds.' : 'The quorum is lost.',
-    ...addresses.map(({ address, to }) =>
-      to === undefined ? `No machine takes ${address}.` : `${address} moves to ${to}.`,
-    ),
-    ...(woken.length > 0 ? [`${listNames(woken)} must boot first.`] : []),
-  ]
-  args.environment.printLines([sentences.join(' ')])
+function printLoss(args: TableArguments, loss: Loss): void {
+  if (loss.services.length > 0) printTable(args, serviceColumns, loss.services)
+  if (args.legend) args.environment.printLines([describeCluster(loss)])
 }
 
 function summarize({ survives, keepsQuorum, services, addresses }: Loss): string {
@@ -90,35 +77,4 @@ function summarize({ survives, keepsQuorum, services, addresses }: Loss): string
     ...listed('fails over', failingOver),
     ...addresses.flatMap(({ address, to }) => (to ? [] : `no machine takes ${address}`)),
   ].join('; ')
-}
-
-function describeService(service: Service): string {
-  const { outcome, containers, stopped, replaced, reason, hint, lacks } = service
-  const parts = [describeOutcome(service)]
-  if (outcome !== 'down' && stopped > replaced)
-    parts.push(`loses ${stopped - replaced} of ${countText(containers, 'container')}: ${reason}`)
-  if (lacks !== undefined) parts.push(`depends on ${lacks}, which stays down`)
-  return parts.join('; ') + (hint === undefined ? '' : `. Next: ${hint}`)
-}
-
-function describeOutcome(service: Service): string {
-  const { outcome, containers, replaced, to, afterMs = 0, lossMs, reason, lacks } = service
-  const loss =
-    lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
-  const arrival = `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
-  switch (outcome) {
-    case 'serves': {
-      const keeps = lacks === undefined ? 'keeps serving' : 'keeps running'
-      if (replaced === 0) return keeps
-      return `${keeps}; replaces ${replaced} of ${containers} containers on ${arrival}`
-    }
-    case 'restarts':
-      return `starts on ${arrival}`
-    case 'fails-over':
-      return `fails over to ${arrival}`
-    case 'down':
-      return `stays down: ${reason}`
-    default:
-      return assertNever(outcome)
-  }
 }

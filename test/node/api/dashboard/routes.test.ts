@@ -13,6 +13,7 @@ import { callApi } from '../../../support/call-api.ts'
 import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
 import { putJob } from '../sample-jobs.ts'
 import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
+import { sampleForecast } from './sample-forecast.ts'
 import { judge } from './sample-shop.ts'
 
 const anonymous: AskOptions = { listener: 'plain' }
@@ -101,6 +102,32 @@ t.test(
       t.notMatch((await open(node, url, anonymous)).text, 'verifiedMs')
   },
 )
+
+t.test('only readers without limits see the prediction', async (t) => {
+  const node = await clusterFor(t)
+  const reader = withToken(await createTokenText(node, 'read'))
+  t.match((await open(node, '/what-if', reader)).text, /Checked 42 s ago.*is only on n3/)
+  const monitor = withToken(await createTokenText(node, 'monitor'))
+  const limited = withToken(await createTokenText(node, 'read', { units: ['shop-*'] }))
+  for (const client of [anonymous, monitor, limited]) {
+    t.match((await open(node, '/what-if', client)).screen.view.page, {
+      kind: 'notice',
+      status: 403,
+    })
+    for (const url of ['/v1/what-if/worst', '/v1/what-if/summary'])
+      t.notMatch((await open(node, url, client)).text, 'shop_pgdata')
+  }
+})
+
+t.test('a prediction from before a change is not shown as current', async (t) => {
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const askForecast = async () => ({ ...sampleForecast(2), critical: [], isCurrent: false })
+  const node = await sampleCluster(stop.signal, { clock: stoppedClock, askForecast })
+  const { text } = await open(node, '/what-if', withToken(node.init.adminToken))
+  t.match(text, 'This prediction is out of date')
+  t.notMatch(text, 'any one machine')
+})
 
 t.test('pages show a built image by its name', async (t) => {
   const node = await clusterFor(t)

@@ -31,6 +31,7 @@ import {
   unitFile,
 } from '../fixture.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
+import { sampleForecast } from './sample-forecast.ts'
 import { deployShop, judge } from './sample-shop.ts'
 
 const gibibyte = 2 ** 30
@@ -388,6 +389,7 @@ function inventedResponses(machines: number): NodeChanges {
   const boot = applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, clock.wallMs())
   return {
     blobs: { ...memoryBlobs(), exists: async () => true },
+    askForecast: async () => sampleForecast(machines - 1),
     metricsHistory: {
       read: async () => ({
         startMs: clock.wallMs() - 15 * minuteMs,

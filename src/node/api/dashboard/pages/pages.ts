@@ -9,6 +9,7 @@ import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './li
 import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
 import { unitPage } from './units.ts'
+import { whatIfPage } from './what-if.ts'
 
 const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   cluster: clusterPage,
@@ -23,6 +24,7 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   members: membersPage,
   boots: bootsPage,
   volumes: volumesPage,
+  'what-if': whatIfPage,
   keys: keysPage,
   settings: settingsPage,
 }

@@ -1,0 +1,73 @@
+/** The sentences for a prediction of `core/what-if`, for the CLI and the dashboard. */
+import { assertNever } from '../assert.ts'
+import { listNames } from '../text/text.ts'
+
+interface Service {
+  readonly outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
+  readonly containers: number
+  readonly stopped: number
+  readonly replaced: number
+  readonly to: readonly string[]
+  readonly afterMs?: number
+  readonly lossMs?: number
+  readonly reason?: string
+  readonly hint?: string
+  readonly lacks?: string
+  readonly brokenPromise?: string
+}
+
+interface Loss {
+  readonly services: readonly Service[]
+  readonly keepsQuorum: boolean
+  readonly addresses: readonly { readonly address: string; readonly to?: string }[]
+  readonly woken: readonly string[]
+}
+
+export const fails = ({ outcome, brokenPromise }: Service): boolean =>
+  outcome === 'down' || brokenPromise !== undefined
+
+export function describeCluster({ services, keepsQuorum, addresses, woken }: Loss): string {
+  return [
+    ...(services.length === 0 ? ['No service is affected.'] : []),
+    keepsQuorum ? 'The quorum holds.' : 'The quorum is lost.',
+    ...addresses.map(({ address, to }) =>
+      to === undefined ? `No machine takes ${address}.` : `${address} moves to ${to}.`,
+    ),
+    ...(woken.length > 0 ? [`${listNames(woken)} must boot first.`] : []),
+  ].join(' ')
+}
+
+export function describeService(service: Service): string {
+  const { outcome, containers, stopped, replaced, reason, hint, lacks } = service
+  const parts = [describeOutcome(service)]
+  if (outcome !== 'down' && stopped > replaced)
+    parts.push(`loses ${stopped - replaced} of ${containers} containers: ${reason}`)
+  if (lacks !== undefined) parts.push(`depends on ${lacks}, which stays down`)
+  return parts.join('; ') + (hint === undefined ? '' : `. Next: ${hint}`)
+}
+
+function describeOutcome(service: Service): string {
+  const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks } = service
+  const loss =
+    lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
+  // A drain has no fixed times, and they decide which machine gets a unit.
+  const arrival =
+    afterMs === undefined
+      ? 'another machine'
+      : `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
+  switch (outcome) {
+    case 'serves': {
+      const keeps = lacks === undefined ? 'keeps serving' : 'keeps running'
+      if (replaced === 0) return keeps
+      return `${keeps}; replaces ${replaced} of ${containers} containers on ${arrival}`
+    }
+    case 'restarts':
+      return `starts on ${arrival}`
+    case 'fails-over':
+      return `fails over to ${arrival}`
+    case 'down':
+      return `stays down: ${reason}`
+    default:
+      return assertNever(outcome)
+  }
+}
