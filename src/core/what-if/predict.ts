@@ -21,7 +21,8 @@ interface Aftermath {
   readonly facts: LossFacts
   readonly loss: Loss
   readonly machines: ReadonlyMap<string, MachineRecord>
-  /** Undefined without a quorum, because nothing is decided then. */
+  readonly keepsQuorum: boolean
+  /** Undefined after a sudden loss of the quorum, because nothing is decided then. */
   readonly rehearsal: Rehearsal | undefined
   readonly fenced: ReadonlySet<string>
   /** The units whose volumes are meant to fail over. */
@@ -34,14 +35,17 @@ export function* predictLoss(facts: LossFacts, loss: Loss): Generator<undefined,
   const after = yield* aftermathOf(facts, loss)
   const outcomes = new Map<string, ServiceOutcome>()
   for (const service of facts.services) {
-    const outcome = yield* outcomeOf(service, after)
+    const outcome =
+      service.scheduledAs === undefined
+        ? yield* outcomeOf(service, after)
+        : outcomeOfSchedule(service.scheduledAs, after)
     if (outcome !== undefined) outcomes.set(service.name, outcome)
     yield undefined
   }
   yield* addDependents(facts.services, outcomes)
   const services = facts.services.flatMap(({ name }) => outcomes.get(name) ?? [])
   const addresses = movedAddresses(after)
-  const keepsQuorum = after.rehearsal !== undefined
+  const { keepsQuorum } = after
   return {
     survives:
       keepsQuorum &&
@@ -62,7 +66,7 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
     facts.machines.map((each) => [each.id, loss.machines.has(each.id) ? asLost(each) : each]),
   )
   const votes = facts.voters.filter((id) => machines.get(id)?.status === 'ready').length
-  const hasQuorum = votes >= majorityOf(facts.voters.length)
+  const keepsQuorum = votes >= majorityOf(facts.voters.length)
   const fenced = new Set<string>()
   yield* forEachYielding(facts.fences, ({ unit }) => fenced.add(unit))
   const withFailover = new Set<string>()
@@ -70,8 +74,9 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
     if (bundle.policy?.failover === undefined) return
     for (const { name, volumes } of bundle.users) if (volumes.length > 0) withFailover.add(name)
   })
-  const rehearsal = hasQuorum ? yield* Rehearsal.run(facts, machines) : undefined
-  return { facts, loss, machines, rehearsal, fenced, withFailover, running: new Map() }
+  const rehearsal =
+    keepsQuorum || loss.drain ? yield* Rehearsal.run(facts, machines, loss.drain) : undefined
+  return { facts, loss, machines, keepsQuorum, rehearsal, fenced, withFailover, running: new Map() }
 }
 
 const namesOf = (ids: Iterable<string>, { machines }: Aftermath): string[] =>
@@ -114,10 +119,26 @@ function* outcomeOf(
     stopped: stopped.length,
     replaced: replaced.length,
     to: namesOf(new Set(replaced.flatMap((unit) => rehearsal?.machineOf(unit) ?? [])), after),
-    ...(afterMs !== undefined && { afterMs }),
+    ...(afterMs !== undefined && !after.loss.drain && { afterMs }),
     ...(lossMs !== undefined && { lossMs: Math.ceil(lossMs) }),
     ...(example && whyStranded(example, after)),
     ...(brokenPromise && { brokenPromise }),
+  }
+}
+
+/** Undefined if the next run finds its volumes. */
+function outcomeOfSchedule(user: string, after: Aftermath): ServiceOutcome | undefined {
+  const cause = after.rehearsal?.refusals.get(user)
+  if (cause === undefined) return undefined
+  return {
+    service: serviceOf(user),
+    outcome: 'down',
+    containers: 0,
+    stopped: 0,
+    replaced: 0,
+    to: [],
+    ...cause,
+    ...(after.withFailover.has(user) && { brokenPromise: 'failover' }),
   }
 }
 
@@ -159,9 +180,10 @@ function whyNoStart(unit: string, after: Aftermath): Cause | undefined {
   const machine = rehearsal?.machineOf(unit)
   if (machine === undefined || !rehearsal?.placedMs.has(unit)) return undefined
   const { neighbours, blobs, image, files } = facts.startNeedsOf(unit, machine)
-  if (blobs.some((digest) => loss.blobs.has(digest)))
+  if (!loss.drain && blobs.some((digest) => loss.blobs.has(digest)))
     return { reason: 'no other member has its files or its built image yet' }
-  if (image?.sources.every((id) => loss.machines.has(id))) {
+  // A machine that is being drained still hands out its images.
+  if (image?.sources.every((id) => !loss.drain && loss.machines.has(id))) {
     const cause = whyLacking(machine, { kind: 'image', name: image.name }, after)
     if (cause !== undefined) return cause
   }
