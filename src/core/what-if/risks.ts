@@ -35,7 +35,11 @@ export function* findRisks(
   for (const { id, name: machine } of suspects.slice(0, affordable)) {
     // No deployment changes the quorum, and its loss would hide all other reasons.
     const voters = [...ready.keys()].filter((each) => each !== id)
-    const loss = { machines: new Set([id]), blobs: new Set<string>(), presenceOn: () => 'present' as const }
+    const loss = {
+      machines: new Set([id]),
+      blobs: new Set<string>(),
+      presenceOn: () => 'present' as const,
+    }
     const { services } = yield* predictLoss({ ...facts, voters }, loss)
     for (const { service, outcome, brokenPromise, isPending, reason, hint } of services) {
       const isOwn = own.has(service)

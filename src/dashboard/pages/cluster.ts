@@ -143,7 +143,8 @@ function detailsOf(
         ),
       ),
     ),
-    backups.length > 0 && card('Backups', code('jangada backup ls'), ...backups.map(backupLine)),
+    backups.length > 0 &&
+      card('Backups', code('jangada backup ls'), ul({ class: 'reasons' }, backups.map(backupLine))),
     graphsCard(graphs),
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
   )
@@ -151,10 +152,11 @@ function detailsOf(
 
 function backupLine({ startedMs, verifiedMs, hasFailed }: Details['backups'][number]): Markup {
   const when = (atMs: number | null) => (atMs === null ? 'never' : age(atMs, ' ago'))
-  return p(
-    { class: 'empty' },
+  const health = verifiedMs === null ? 'waiting' : 'good'
+  return li(
+    span({ class: 'status' }, mark(hasFailed ? 'bad' : health)),
     join('Last backup: ', when(startedMs), '. Verified: ', when(verifiedMs), '.'),
-    hasFailed && b(' A backup, its verification or its cleanup has failed.'),
+    hasFailed && b({ class: 'note' }, 'A backup, its verification or its cleanup has failed.'),
   )
 }
 
