@@ -7,6 +7,7 @@ import { bootRoutes } from './machines/boots.ts'
 import { connectRoutes } from './machines/connect.ts'
 import { rebootRoutes } from './cluster/reboot.ts'
 import { drainRoutes } from './machines/drain.ts'
+import { forecastRoutes } from './machines/forecast.ts'
 import { whatIfRoutes } from './machines/what-if.ts'
 import { enrolmentRoutes } from './machines/enrolment.ts'
 import { bmcRoutes, machineBmcRoutes } from './machines/bmcs.ts'
@@ -105,6 +106,7 @@ const mainRoutes = [
   rebootRoutes,
   leaveRoutes,
   whatIfRoutes,
+  forecastRoutes,
   rebalanceRoutes,
   usageRoutes,
   metricsRoutes,

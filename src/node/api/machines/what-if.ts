@@ -1,22 +1,20 @@
 /** Predicts the loss of machines: see `core/what-if`. Limited tokens get no answer, because it depends on all units. */
 import * as Type from 'typebox'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { predictRestore } from '../../../core/backups/restore-loss.ts'
 import { backupTargets } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { failureDomain, failureDomainLabel } from '../../../core/voters/domain.ts'
-import { predictLoss } from '../../../core/what-if/predict.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readDataUsers } from '../../backups/coverage.ts'
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { findImagesCall } from '../../what-if/calls.ts'
-import { readLoss, readLossFacts } from '../../what-if/facts.ts'
+import { readLossFacts } from '../../what-if/facts.ts'
+import { Predictor } from '../../what-if/predictor.ts'
 import type { ApiContext } from '../context.ts'
-import { permissionsOf, type Route, route } from '../route.ts'
+import { type Route, route } from '../route.ts'
 import { findMachine } from './find-machine.ts'
 import {
-  forecastResponseSchema,
   type SiteLoss,
   siteLossSchema,
   type WhatIfResponse,
@@ -71,24 +69,6 @@ export const whatIfRoutes = (context: ApiContext): Route[] => [
     },
     handler: () => answerForSite(context),
   }),
-  route({
-    method: 'GET',
-    url: '/v1/what-if/summary',
-    access: 'monitor',
-    allowsLimitedTokens: true,
-    schema: {
-      operationId: 'getLossSummary',
-      summary: "The leader's last prediction for the loss of any one machine",
-      responses: { 200: forecastResponseSchema },
-    },
-    handler: async ({ caller }) => {
-      if (permissionsOf(caller).limits !== undefined) return {}
-      const last = await context.askForecast?.().catch((error: unknown) => {
-        if (!isJangadaError(error)) throw error
-      })
-      return last ? { last } : {}
-    },
-  }),
 ]
 
 async function answer(
@@ -97,10 +77,8 @@ async function answer(
   signal: AbortSignal,
 ): Promise<WhatIfResponse> {
   const slices = new TimeSlices(context.clock)
-  const facts = await readLossFacts(
-    { ...context, findImages: (id, names) => context.askMachine(id, findImagesCall, { names }) },
-    slices,
-  )
+  const facts = await readLossFacts(context, slices)
+  const predictor = new Predictor(context, facts, slices)
   const all = facts.machines
     .filter(({ status }) => status !== 'left')
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
@@ -108,10 +86,7 @@ async function answer(
   for (const { name, machines } of named.length > 0 ? [together(named, all)] : inTurn(all)) {
     if (signal.aborted) throw new JangadaError('JGD_SHUTTING_DOWN', 'the request has ended')
     const ids = new Set(machines.map(({ id }) => id))
-    const loss = drain
-      ? { machines: ids, blobs: new Set<string>(), drain }
-      : await readLoss(context.blobs, facts, ids)
-    const prediction = await slices.runToEnd(predictLoss(facts, loss))
+    const prediction = await predictor.predict({ machines: ids, ...(drain && { drain }) })
     losses.push({ name, machines: machines.map((each) => each.name), ...prediction })
   }
   return { survives: losses.every(({ survives }) => survives), losses }

@@ -1,9 +1,9 @@
-import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError } from '../../../base/errors.ts'
+import { describeCluster, describeService, fails } from '../../../base/machines/loss-text.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { SiteLoss, WhatIfResponse } from '../../../node/api/machines/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
-import { countText, durationText } from '../format.ts'
+import { durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
@@ -13,9 +13,6 @@ type Service = Loss['services'][number]
 
 /** As for a unit that no machine can run. A script can tell it from a failure of the command. */
 const doesNotSurviveCode = 3
-
-const fails = ({ outcome, brokenPromise }: Service): boolean =>
-  outcome === 'down' || brokenPromise !== undefined
 
 const serviceColumns: readonly Column<Service>[] = [
   { name: 'service', cell: ({ service }) => service },
@@ -126,17 +123,6 @@ function printLoss(args: TableArguments, loss: Loss): void {
   if (args.legend) args.environment.printLines([describeCluster(loss)])
 }
 
-function describeCluster({ services, keepsQuorum, addresses, woken }: Loss): string {
-  return [
-    ...(services.length === 0 ? ['No service is affected.'] : []),
-    keepsQuorum ? 'The quorum holds.' : 'The quorum is lost.',
-    ...addresses.map(({ address, to }) =>
-      to === undefined ? `No machine takes ${address}.` : `${address} moves to ${to}.`,
-    ),
-    ...(woken.length > 0 ? [`${listNames(woken)} must boot first.`] : []),
-  ].join(' ')
-}
-
 function summarize({ survives, keepsQuorum, services, addresses }: Loss): string {
   const listed = (title: string, some: readonly Service[]): string[] =>
     some.length === 0 ? [] : [`${title}: ${listNames(some.map(({ service }) => service))}`]
@@ -151,39 +137,4 @@ function summarize({ survives, keepsQuorum, services, addresses }: Loss): string
     ...listed('fails over', failingOver),
     ...addresses.flatMap(({ address, to }) => (to ? [] : `no machine takes ${address}`)),
   ].join('; ')
-}
-
-function describeService(service: Service): string {
-  const { outcome, containers, stopped, replaced, reason, hint, lacks } = service
-  const parts = [describeOutcome(service)]
-  if (outcome !== 'down' && stopped > replaced)
-    parts.push(`loses ${stopped - replaced} of ${countText(containers, 'container')}: ${reason}`)
-  if (lacks !== undefined) parts.push(`depends on ${lacks}, which stays down`)
-  return parts.join('; ') + (hint === undefined ? '' : `. Next: ${hint}`)
-}
-
-function describeOutcome(service: Service): string {
-  const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks } = service
-  const loss =
-    lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
-  // A drain has no fixed times, and they decide which machine gets a unit.
-  const arrival =
-    afterMs === undefined
-      ? 'another machine'
-      : `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
-  switch (outcome) {
-    case 'serves': {
-      const keeps = lacks === undefined ? 'keeps serving' : 'keeps running'
-      if (replaced === 0) return keeps
-      return `${keeps}; replaces ${replaced} of ${containers} containers on ${arrival}`
-    }
-    case 'restarts':
-      return `starts on ${arrival}`
-    case 'fails-over':
-      return `fails over to ${arrival}`
-    case 'down':
-      return `stays down: ${reason}`
-    default:
-      return assertNever(outcome)
-  }
 }
