@@ -8,6 +8,7 @@ import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
+import { losesData } from './next-step.ts'
 import { hasBrokenPool, lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
@@ -38,6 +39,8 @@ export interface Situation extends Machines {
   readonly sets: readonly VolumeSet[]
   /** Another machine, with volumes that must join these before a unit can run. */
   readonly elsewhere?: string | undefined
+  /** The operation that is replacing the live data on the volumes' machine. */
+  readonly installation?: VolumeOperation | undefined
 }
 
 export type NewOperation = Omit<VolumeOperation, 'v' | 'id' | 'phase' | 'startedMs' | 'sinceMs'>
@@ -60,6 +63,19 @@ export function policyOf({ bundle, sets: [set] }: Situation): VolumePolicy | und
 export function withoutRefused(machines: readonly string[], situation: Situation): string[] {
   const refusal = labelRefusalOf(situation.bundle, situation.records)
   return machines.filter((id) => refusal(situation.machine(id)) === undefined)
+}
+
+/** While the owner's data is in doubt, the standbys may have the last copies. */
+export const hasSoundOwner = ({ owner, volumes }: VolumeSet, { machine, records }: Situation) =>
+  machine(owner)?.status === 'ready' &&
+  !hasBrokenPool(machine(owner)) &&
+  records.every(({ name, state }) => state !== 'missing' || !volumes.includes(name))
+
+/** The id of an installation that waits for its lost machine. It cannot be given up, but the volumes can leave it behind. */
+export function stalledInstallationOf({ installation, machine, records }: Situation) {
+  if (installation === undefined || machine(installation.to)?.status !== 'lost') return undefined
+  const held = records.filter(({ operation }) => operation === installation.id)
+  return held.length === installation.volumes.length ? installation.id : undefined
 }
 
 export const imagesOf = ({ users }: Bundle): string[] =>
@@ -116,7 +132,8 @@ export function newOperation(
   const { kind } = request
   const { bundle, records, sets } = situation
   const imported = kind === 'import' ? [...request.imported] : []
-  requireIdle(request, situation)
+  const interrupts = losesData(request) ? stalledInstallationOf(situation) : undefined
+  requireIdle(request, situation, interrupts)
   const whole = wholeSetOf(situation)
   if (kind !== 'failover') requireReadable(request, situation, imported)
   const policy = kind === 'export' || kind === 'failover' ? whole?.policy : policyOf(situation)
@@ -139,18 +156,23 @@ export function newOperation(
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
     ...(keepsSet && { set: whole.id }),
     ...(policy && { policy }),
+    ...(interrupts && { interrupts }),
     ...(outlastsLosses && { outlastsLosses }),
     ...((outlastsLosses || hasLiveWriter(situation)) && { needsStopReport: true }),
     ...(request.backupTask && { backupTask: request.backupTask }),
   }
 }
 
-function requireIdle({ kind, volume }: OperationRequest, { records }: Situation): void {
+function requireIdle(
+  { kind, volume }: OperationRequest,
+  { records }: Situation,
+  interrupts: string | undefined,
+): void {
   if (kind !== 'import' && !records.some(({ name }) => name === volume))
     throw new JangadaError('JGD_NOT_FOUND', `volume ${volume} does not exist`, {
       hint: 'jangada volumes',
     })
-  const busy = records.find(({ operation }) => operation !== undefined)
+  const busy = records.find(({ operation }) => operation !== undefined && operation !== interrupts)
   if (busy !== undefined)
     throw new JangadaError('JGD_CONFLICT', `another operation works on volume ${busy.name}`, {
       hint: `wait for it, or run "jangada volume cancel ${busy.name}"`,

@@ -2,9 +2,18 @@
 import type { MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
 import type { Explainer } from '../placement/explain.ts'
-import type { Snapshot } from '../placement/types.ts'
+import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
 import type { Candidate, Situation } from './begin.ts'
+import type { Bundle } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
+
+/** The units that would start on the bundle's next machine. */
+export function movingUnitsOf({ users }: Bundle, units: Snapshot['units']): SchedulerUnit[] {
+  const names = new Set(users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
+  return units.filter(
+    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
+  )
+}
 
 /**
  * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
@@ -15,10 +24,7 @@ export function* candidatesIn(
   snapshot: Pick<Snapshot, 'units' | 'machines'>,
   explainer: Explainer,
 ): Generator<undefined, Candidate[]> {
-  const names = new Set(bundle.users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
-  const moving = snapshot.units.filter(
-    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
-  )
+  const moving = movingUnitsOf(bundle, snapshot.units)
   const sum = (key: keyof Capacity): number =>
     moving.reduce((all, { needs }) => all + needs[key], 0)
   const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }

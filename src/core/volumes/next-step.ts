@@ -68,8 +68,12 @@ export const isCommitted = ({ kind, phase }: VolumeOperation): boolean =>
   kind !== 'export' && (phase === 'starting' || phase === 'done')
 
 /** Whether the new tree may lack data of the old one. */
-export const losesData = ({ kind }: VolumeOperation): boolean =>
+export const losesData = ({ kind }: Pick<VolumeOperation, 'kind'>): boolean =>
   kind === 'failover' || kind === 'import'
+
+/** The machine may have replaced a part of its live data already, so its only way is forward. */
+export const installsInPlace = ({ phase, from, to }: VolumeOperation): boolean =>
+  phase === 'installing' && from === to
 
 /** Undefined while the operation waits. */
 export function nextStep(operation: VolumeOperation, facts: OperationFacts): Step | undefined {
@@ -114,9 +118,13 @@ export function nextStep(operation: VolumeOperation, facts: OperationFacts): Ste
 function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumeProblem | undefined {
   const { kind, phase, volumes, imported } = operation
   const interrupted = (message: string) => ({ code: 'JGD_VOLUME_INTERRUPTED', message })
+  if (installsInPlace(operation)) {
+    if (facts.to === undefined || facts.to.status === 'left')
+      return interrupted('its machine has left')
+    if (facts.ownsVolumes) return undefined
+    if (facts.to.status === 'lost') return interrupted(`${facts.to.name} is lost`)
+  }
   if (!facts.ownsVolumes) return interrupted('a volume was forgotten')
-  // The machine may have replaced a part of its live data already, so the only way is forward.
-  if (phase === 'installing' && operation.from === operation.to) return undefined
   if (operation.isCancelled === true) return interrupted('it was cancelled')
   if (facts.report?.error !== undefined) return facts.report.error
   if (kind === 'move' && facts.hasNewVolume) return interrupted('another volume was added')

@@ -82,7 +82,10 @@ export function lastRoundOf(
   return newestFirst(snapshot, last) <= 0 ? 'complete' : 'failed'
 }
 
-/** The standbys that count towards the policy, those with a copy first. */
+export const lacksRoom = (machines: Machines, machine: string, set: string): boolean =>
+  machines.report(machine)?.noRoomFor?.includes(set) === true
+
+/** The standbys that can keep a copy current, those with a copy first. */
 export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
   return copiesFirst(set, machines).filter((id) => {
     const machine = machines.machine(id)
@@ -90,11 +93,19 @@ export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
     if (machine.drain !== undefined && machine.drain.byUpgrade !== true) return false
     if (machines.report(id)?.poolProblem !== undefined && !copyOn(machines, id, set.id))
       return false
-    if (isUnreliable(id, machines)) return false
-    const lostForMs = machine.status === 'lost' ? machines.nowMs - machine.statusSinceMs : 0
-    return lostForMs < replaceStandbyAfterMs
+    if (isUnreliable(id, machines) || lacksRoom(machines, id, set.id)) return false
+    if (machine.status !== 'lost') return true
+    // The owner before a failover has no copy that would be worth the wait.
+    if (machine.statusSinceMs < set.sinceMs && !copyOn(machines, id, set.id)) return false
+    return machines.nowMs - machine.statusSinceMs < replaceStandbyAfterMs
   })
 }
+
+/** The standbys that count towards the policy. The outgoing one counts again if its replacement fails. */
+export const countedStandbys = (set: VolumeSet, machines: Machines): string[] =>
+  soundStandbys(set, machines)
+    .toSorted((a, b) => Number(a === set.outgoing) - Number(b === set.outgoing))
+    .slice(0, set.policy.copies - 1)
 
 function copiesFirst(set: VolumeSet, machines: Machines): string[] {
   const rank = (id: string): number => (copyOn(machines, id, set.id) === undefined ? 1 : 0)
@@ -102,16 +113,17 @@ function copiesFirst(set: VolumeSet, machines: Machines): string[] {
 }
 
 /**
- * The set's next standbys. `candidates` are the machines that may run the set's units, best first. Other failure domains
- * come first, and then machines with few copies. A standby that is no longer sound stays until all others have a copy.
+ * The machines that the policy needs beside `staying`. `candidates` are the machines that may run the set's units, best
+ * first. Other failure domains come first, and then machines with few copies.
  */
-export function chooseStandbys(
+export function newStandbys(
   set: VolumeSet,
   machines: Machines,
   candidates: readonly string[],
+  staying: readonly string[],
 ): string[] {
-  const wanted = set.policy.copies - 1
-  const chosen = soundStandbys(set, machines).slice(0, wanted)
+  const wanted = set.policy.copies - 1 - staying.length
+  const chosen: string[] = []
   const domainOf = (id: string): string | undefined => {
     const machine = machines.machine(id)
     return machine && machines.domainOf(machine)
@@ -124,17 +136,37 @@ export function chooseStandbys(
         id !== set.owner &&
         !set.standbys.includes(id) &&
         !isUnreliable(id, machines) &&
+        !lacksRoom(machines, id, set.id) &&
         machines.report(id)?.poolProblem === undefined,
     )
   while (chosen.length < wanted && free.length > 0) {
-    const used = new Set([set.owner, ...chosen].map(domainOf))
+    const used = new Set([set.owner, ...staying, ...chosen].map(domainOf))
     const apart = free.findIndex((id) => !used.has(domainOf(id)))
     chosen.push(...free.splice(Math.max(0, apart), 1))
   }
+  return chosen
+}
+
+/** The set's next standbys. A standby that no longer counts stays until all others have a copy. */
+export function chooseStandbys(
+  set: VolumeSet,
+  machines: Machines,
+  candidates: readonly string[],
+): string[] {
+  const wanted = set.policy.copies - 1
+  const counted = countedStandbys(set, machines)
+  const chosen = [...counted, ...newStandbys(set, machines, candidates, counted)]
   const isComplete =
     chosen.length === wanted && chosen.every((id) => copyOn(machines, id, set.id) !== undefined)
   const others = copiesFirst(set, machines).filter(
     (id) => !chosen.includes(id) && (machines.machine(id)?.status ?? 'left') !== 'left',
   )
   return [...chosen, ...(isComplete ? [] : others.slice(0, wanted + 1))]
+}
+
+/** A replacement is over when its outgoing standby is gone, or no other can take its place. */
+export function withStandbys({ outgoing, ...set }: VolumeSet, standbys: string[]): VolumeSet {
+  const goesOn =
+    outgoing !== undefined && standbys.includes(outgoing) && standbys.length >= set.policy.copies
+  return { ...set, standbys, ...(goesOn && { outgoing }) }
 }

@@ -42,6 +42,8 @@ import { EngineFailuresFile } from './engine/failures-file.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
 import { ImageGc } from './images/gc.ts'
+import { PinnedImages } from './images/pinned-images.ts'
+import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { JobInstances } from './job-instances.ts'
 import { KernelChecks } from './kernel-checks.ts'
 import { UnlistedContainers } from './engine/unlisted-containers.ts'
@@ -243,13 +245,25 @@ export class Agent {
     this.#imageGc.pull(reference, options)
 
   /** Gets the image of a unit that may come to this machine. Never rejects. */
-  readonly fetchImage = async (image: string, signal: AbortSignal): Promise<void> => {
+  readonly fetchImage = async (
+    image: string,
+    signal: AbortSignal,
+    pin?: PinnedImage,
+  ): Promise<void> => {
     const { containers, copyImage, log } = this.#options
     const options = { limits: pullLimits, signal, onProgress: () => {} }
+    const copy = () =>
+      this.#imageGc.remembering(copyImage)(image, {
+        ...options,
+        ...(pin && { digest: pin.digest }),
+      })
+    const pull = (reference: string) => this.#imageGc.pull(reference, options)
     try {
-      if ((await containers.imageId(image)) !== undefined) return
-      if (!(await this.#imageGc.remembering(copyImage)(image, options)))
-        await this.#imageGc.pull(image, options)
+      if (pin !== undefined) {
+        const pins = new PinnedImages(containers)
+        if ((await pins.findPinned(pin, image)) === undefined) await pins.fetch(pin, copy, pull)
+      } else if ((await containers.imageId(image)) === undefined && !(await copy()))
+        await pull(image)
     } catch (error) {
       log.info('cannot fetch an image in advance', { image, cause: describeError(error) })
     }

@@ -1,5 +1,6 @@
 /** What the parts that handle a machine's volume data share. */
 import type { MachineId, Revision } from '../../base/ids.ts'
+import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { volumeOperations, volumeSets } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -22,7 +23,7 @@ export interface VolumeAgentOptions {
   }
   readonly data: VolumeStore
   /** Gets a container image if the machine lacks it. Never rejects: the unit's start tries again. */
-  readonly fetchImage: (image: string, signal: AbortSignal) => Promise<void>
+  readonly fetchImage: (image: string, signal: AbortSignal, pin?: PinnedImage) => Promise<void>
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log

@@ -33,7 +33,7 @@ import {
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
 import { candidatesIn } from '../../core/volumes/candidates.ts'
-import { holdsVolumes } from '../../core/volumes/next-step.ts'
+import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
@@ -113,6 +113,7 @@ export class VolumeModel {
   readonly #bundles: ReadonlyMap<string, Bundle>
   readonly #byName: ReadonlyMap<string, readonly Stored<VolumeRecord>[]>
   readonly #setByVolume: ReadonlyMap<string, VolumeSet>
+  readonly #installations: readonly VolumeOperation[]
   readonly machines: Omit<Situation, 'bundle' | 'records' | 'sets'>
 
   constructor(
@@ -126,6 +127,7 @@ export class VolumeModel {
     this.#setByVolume = new Map(
       records.sets.flatMap(({ value }) => value.volumes.map((name) => [name, value] as const)),
     )
+    this.#installations = records.operations.map(({ value }) => value).filter(installsInPlace)
     const reports = new Map(records.reports.map(({ value }) => [value.machine, value]))
     this.machines = { machine, nowMs, report: (id) => reports.get(id), domainOf: failureDomain }
   }
@@ -149,7 +151,10 @@ export class VolumeModel {
     const bundle = elsewhere ? partOf(whole, here) : whole
     const sets = new Set(bundle.volumes.flatMap((name) => this.#setByVolume.get(name) ?? []))
     const records = this.recordsOf(bundle.volumes).map(({ value }) => value)
-    return { ...this.machines, bundle, records, sets: [...sets], elsewhere }
+    const installation = this.#installations.find(({ id }) =>
+      records.some(({ operation }) => operation === id),
+    )
+    return { ...this.machines, bundle, records, sets: [...sets], elsewhere, installation }
   }
 
   /** A volume that an operation copies from or to the machine, or that its drain will move. A failed move is left out. */

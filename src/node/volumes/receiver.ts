@@ -3,6 +3,7 @@ import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { labels } from '../../core/records/fields.ts'
 import {
   snapshotId,
@@ -21,6 +22,7 @@ import {
   sendSnapshotCall,
 } from './calls.ts'
 import type { VolumeContext } from './context.ts'
+import { LackOfRoom } from './lack-of-room.ts'
 import { requireUnused, snapshotsOf, type VolumeSource } from './source.ts'
 
 /** A move repeats its rounds until one is this small, because the units stop for the last one. */
@@ -56,6 +58,7 @@ export interface Progress {
 }
 
 export class VolumeReceiver {
+  readonly lackOfRoom: LackOfRoom
   #poolProblem: { readonly message: string; readonly atMs: number } | undefined
   readonly #context: VolumeContext
   readonly #source: VolumeSource
@@ -66,6 +69,7 @@ export class VolumeReceiver {
   constructor(context: VolumeContext, source: VolumeSource) {
     this.#context = context
     this.#source = source
+    this.lackOfRoom = new LackOfRoom(context)
   }
 
   /** Why the pool could not be used at the last attempt. It expires, or the machine would never be chosen again. */
@@ -77,7 +81,11 @@ export class VolumeReceiver {
   /** Fetches a new snapshot from the owner, and resolves with its id. `operation`: see `SendRequest`. */
   round(set: VolumeSet, progress: Progress, operation?: string): Promise<string> {
     return this.#rounds.run(set.id, async () => {
-      await this.reserve(true, 0)
+      await this.reserve(true, 0).catch((error: unknown) => {
+        // Without a copy, `poolProblem` has the machine replaced at once.
+        if (isJangadaError(error, 'JGD_VOLUME_NO_SPACE')) this.lackOfRoom.add(set.id, true)
+        throw error
+      })
       try {
         return await this.#fetch(set, { isFull: false, ...(operation && { operation }) }, progress)
       } catch (error) {
@@ -105,10 +113,13 @@ export class VolumeReceiver {
       if (parseSnapshotId(id).epoch !== set.epoch || has.includes(id))
         throw new JangadaError('JGD_BAD_REQUEST', `the owner has sent the wrong snapshot ${id}`)
       await data.receive({ set: set.id, id }, stream, progress.signal).catch((error: unknown) => {
+        if (isJangadaError(error, 'JGD_VOLUME_NO_SPACE'))
+          this.lackOfRoom.add(set.id, has.length > 0)
         if (has.length > 0 && !wanted.isFull) this.#countFailure(set.id, error)
         throw error
       })
       this.#failures.delete(set.id)
+      this.lackOfRoom.delete(set.id)
       return id
     } finally {
       await stream.return(undefined)
@@ -152,8 +163,9 @@ export class VolumeReceiver {
         : ((await this.#describe(operation, name, true))?.bytes ?? 0)
     if (totalBytes > 0) progress.totalBytes = totalBytes
     await this.reserve(operation.policy !== undefined, totalBytes)
-    for (const image of from === to ? [] : operation.images)
-      await fetchImage(image, progress.signal)
+    const images = from === to ? [] : operation.images
+    for (const { name, pin } of imagesToFetch(images, set))
+      await fetchImage(name, progress.signal, pin)
     if (imported.length > 0) await this.#awaitUploads(operation, progress)
     if (set !== undefined) await this.#catchUp(operation, set, progress)
   }
@@ -308,6 +320,14 @@ export class VolumeReceiver {
       calls.close()
     }
   }
+}
+
+/** A recorded image takes the place of its tag. */
+export function imagesToFetch(images: readonly string[], set: VolumeSet | undefined) {
+  return images.flatMap((name): { name: string; pin?: PinnedImage }[] => {
+    const pins = set?.pinnedImages?.filter((pin) => pin.name === name) ?? []
+    return pins.length === 0 ? [{ name }] : pins.map((pin) => ({ name, pin }))
+  })
 }
 
 async function* counted(chunks: Bytes, progress: Progress): Bytes {

@@ -16,6 +16,7 @@ import {
   volumeOperationsMax,
   type VolumeProblem,
   type VolumeSet,
+  volumeSetsMax,
   type VolumeStoreReport,
   volumesTogetherMax,
   type WorkPhase,
@@ -34,7 +35,7 @@ import { type ArchiveRequest, fetchArchiveCall, lastRoundCall, uploadArchiveCall
 import { unlessAborted } from './client.ts'
 import { type VolumeAgentOptions, type VolumeContext, VolumePlans } from './context.ts'
 import { LastRounds } from './last-rounds.ts'
-import { type Progress, VolumeReceiver } from './receiver.ts'
+import { imagesToFetch, type Progress, VolumeReceiver } from './receiver.ts'
 import { VolumeSource } from './source.ts'
 
 /** How often progress is reported, and how often a pool is checked for room. */
@@ -313,28 +314,30 @@ export class VolumeAgent {
     const signal = AbortSignal.any([abort.signal, this.#context.signal])
     const standby: Standby = { epoch, abort, signal, asked: 0 }
     this.#standbys.set(id, standby)
-    let fetched: readonly string[] = []
+    let fetched: ReturnType<typeof imagesToFetch> = []
     for (
       let set = plans.sets.get(id)?.value;
       set && !signal.aborted;
       set = plans.sets.get(id)?.value
     ) {
-      const { images, policy } = set
-      standby.error = await this.#receiver.round(set, { bytes: 0, signal }).then(
+      const { policy } = set
+      const progress = { bytes: 0, signal }
+      standby.error = await this.#receiver.round(set, progress).then(
         () => undefined,
         (error: unknown) => cutText(problemOf(error).message, 200),
       )
       this.#hasData = true
       this.#update()
-      for (const image of images) if (!fetched.includes(image)) void fetchImage(image, signal)
+      const images = imagesToFetch(set.images, set)
+      for (const image of images)
+        if (!fetched.some((each) => sameJson(each, image)))
+          void fetchImage(image.name, signal, image.pin)
       fetched = images
       const offsetMs = Number.parseInt(id.slice(0, 8), 16)
       const untilNextMs = policy.intervalMs - ((clock.wallMs() + offsetMs) % policy.intervalMs)
-      await sleep(
-        clock,
-        Math.min(untilNextMs, standby.error === undefined ? Infinity : 5 * retryMs),
-        signal,
-      )
+      const usualMs = Math.min(untilNextMs, standby.error === undefined ? Infinity : 5 * retryMs)
+      const pauseMs = progress.bytes > 0 ? this.#receiver.lackOfRoom.pauseMsOf(id) : 0
+      await sleep(clock, Math.max(usualMs, pauseMs), signal)
     }
     this.#standbys.delete(id)
     this.#update()
@@ -379,6 +382,7 @@ export class VolumeAgent {
 
   #reportOf({ snapshots, aside, pool }: StoredData): VolumeStoreReport {
     const { poolProblem } = this.#receiver
+    const noRoomFor = this.#receiver.lackOfRoom.report().slice(0, volumeSetsMax)
     const bySet = Map.groupBy(snapshots, ({ set }) => set)
     const rounded = (bytes: number): number => Math.round(bytes / usageStepBytes) * usageStepBytes
     const steps = [...this.#work].map(([operation, work]): StepReport => {
@@ -392,6 +396,7 @@ export class VolumeAgent {
         pool: { usedBytes: rounded(pool.usedBytes), freeBytes: rounded(pool.freeBytes) },
       }),
       ...(poolProblem !== undefined && { poolProblem: cutText(poolProblem, 500) }),
+      ...(noRoomFor.length > 0 && { noRoomFor }),
       copies: [...this.#standbys].map(([set, { error }]) => {
         const [snapshot] = (bySet.get(set) ?? []).map(({ id }) => id).toSorted(newestFirst)
         return { set, ...(snapshot && { snapshot }), ...(error && { error }) }
@@ -507,6 +512,7 @@ export function shortened(report: VolumeStoreReport): VolumeStoreReport {
       copies,
       steps: report.steps.slice(0, max),
       aside: report.aside.slice(0, max),
+      ...(report.noRoomFor && { noRoomFor: report.noRoomFor.slice(0, 4 * max) }),
       ...(report.lastRounds && { lastRounds: report.lastRounds.slice(0, 4 * max) }),
     }
   }

@@ -80,6 +80,8 @@ t.test(
     t.equal(why({ phase: 'copying' }, { from, nowMs }), undefined, 'a short loss')
     t.equal(why({ phase: 'installing' }, { from }), undefined, 'the source is no longer needed')
     t.equal(why({ phase: 'installing', to: a, isCancelled: true }, { from, to: from }), undefined)
+    const left = machine(a, { status: 'left' })
+    t.equal(why({ phase: 'installing', to: a }, { from: left, to: left }), 'its machine has left')
     t.equal(why({ kind: 'failover' }, { from }), undefined)
     t.equal(why({ kind: 'failover' }), 'a is back')
     t.equal(why({ kind: 'failover' }, { isDataMissing: true }), undefined)

@@ -59,6 +59,15 @@ t.test(
   },
 )
 
+t.test('an outgoing standby stays until its replacement has a copy, or fails', async (t) => {
+  const replacing = set({ standbys: [c, b], outgoing: b })
+  const next = (report: ReturnType<typeof copy>) =>
+    chooseStandbys(replacing, situation({ reports: { [b]: copy(1), [c]: report } }), [])
+  t.same(next({}), [c, b])
+  t.same(next(copy(1)), [c])
+  t.same(next({ noRoomFor: [replacing.id] }), [b])
+})
+
 t.test('replacements that fail do not push out the only copy', async (t) => {
   const problem = { poolProblem: 'no btrfs' }
   const reports = { [b]: copy(1), [c]: problem, [d]: problem }

@@ -21,7 +21,7 @@ t.test('a refused failover, its loss and the missing copy are each reported', as
       const { summary, description } = { ...alerts[0]?.annotations }
       return /Volume|Pool/.test(groupLabels.alertname) ? { status, summary, description } : []
     })
-  const owner = await startWriter(cluster, 'VolumeFailoverAfter=2s')
+  const owner = await startWriter(cluster, 'VolumeFailoverAfter=2s\nMachineMetadata=disk=ssd')
   const [standby] = await untilCopied(cluster)
   await startUnit(cluster, 'helper.service', unitFile('', { flags: '-v data:/data' }))
   await cluster.runFor(2000)

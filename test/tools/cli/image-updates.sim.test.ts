@@ -286,3 +286,17 @@ t.test('instances whose images depend on their names keep their own images', asy
   const used = engines.flatMap(({ running }) => running.map((each) => each.image))
   t.same(used.toSorted(), [image, 'team/app:other'])
 })
+
+t.test('a standby has the recorded image, so a failover needs no registry', async (t) => {
+  const { cluster, publish, succeeds, versions, setRegistryDown } = await start(t)
+  const file = unitFile('VolumeFailoverAfter=2s', { image, flags: '-v data:/data' })
+  await request(cluster, 'PUT', '/v1/units/db.service', { file, desired: 'launched' })
+  await cluster.runFor(5000)
+  publish()
+  await succeeds('service pull db')
+  await cluster.runFor(15_000)
+  setRegistryDown(true)
+  cluster.machines.find(({ engine }) => engine.running.length > 0)?.losePower()
+  await cluster.runFor(10_000)
+  t.same(versions(), [2])
+})

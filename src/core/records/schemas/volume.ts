@@ -1,7 +1,7 @@
 /** The records with which volumes move and are copied. `docs/decisions/volumes.md` describes the model. */
 import * as Type from 'typebox'
 import { copiesMax } from '../../../base/units/volume-policy.ts'
-import { count, hexId, text, timeMs, version } from '../fields.ts'
+import { count, hexId, registryDigest, text, timeMs, version } from '../fields.ts'
 
 /** One transaction changes the records of all volumes that stay together. */
 export const volumesTogetherMax = 48
@@ -55,6 +55,8 @@ export const volumeSetSchema = Type.Object({
   tree: operationId,
   /** Also has machines that are being replaced, until their replacements have a copy. */
   standbys: Type.Array(hexId, { maxItems: 2 * copiesMax }),
+  /** This standby is being replaced, because a failover to it would not succeed. */
+  outgoing: Type.Optional(hexId),
   /** Why there are fewer standbys than the policy asks for. */
   shortage: Type.Optional(text),
   /** A unit that had no fencing when the owner was last ready. A lost owner has not seen later unit files. */
@@ -63,6 +65,12 @@ export const volumeSetSchema = Type.Object({
   fencedAfterMs: Type.Optional(count),
   policy,
   images,
+  /** What the units' revisions have recorded for these images. Each is a `PinnedImage`. */
+  pinnedImages: Type.Optional(
+    Type.Array(Type.Object({ name: text, digest: registryDigest, id: Type.Optional(text) }), {
+      maxItems: volumeImagesMax,
+    }),
+  ),
   /** When the epoch began. */
   sinceMs: timeMs,
 })
@@ -107,6 +115,8 @@ export const volumeOperationSchema = Type.Object({
   outlastsLosses: Type.Optional(Type.Literal(true)),
   /** The units count as stopped only when `from` has reported that, even if it is lost meanwhile. */
   needsStopReport: Type.Optional(Type.Literal(true)),
+  /** The installation on the lost machine `from` that had the volumes. It gets them back if this operation fails. */
+  interrupts: Type.Optional(operationId),
   /** The id of the task of backups that has begun the operation. The operation ends with that task. */
   backupTask: Type.Optional(text),
   /** How many attempts of the leader have failed just before this one. */
@@ -170,6 +180,8 @@ export const volumeStoreSchema = Type.Object({
   pool: Type.Optional(Type.Object({ usedBytes: count, freeBytes: count })),
   /** Why the machine could not use a pool when it last tried. */
   poolProblem: Type.Optional(text),
+  /** The sets whose copies do not fit the pool. */
+  noRoomFor: Type.Optional(Type.Array(operationId, { maxItems: volumeSetsMax })),
   copies: Type.Array(copyReport, { maxItems: volumeSetsMax }),
   steps: Type.Array(stepReport, { maxItems: volumeOperationsMax }),
   /** The machine has stopped the units of these sets in order to shut down. It removes the field before it starts a unit. */

@@ -51,6 +51,10 @@ export class PinnedImages {
       const isPinnable = pinnableImageOf(spec) === image
       return { reference: image, pin: isPinnable ? await this.#identify(image) : undefined }
     }
+    return this.findPinned(pin, image)
+  }
+
+  async findPinned(pin: PinnedImage, image: string): Promise<LocalImage | undefined> {
     const tagged = await this.#engine.imageId(image)
     for (const name of [digestName(pin), copyTag(pin)]) {
       const id = await this.#engine.imageId(name)

@@ -6,19 +6,26 @@ import { once } from '../../../base/collections/memoize.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
+import type { PinnedImage } from '../../../base/units/image-digests.ts'
 import { isActiveAndHealthy } from '../../../base/units/run.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { VolumeOperation, VolumeSet } from '../../../core/records/schemas/volume.ts'
+import {
+  volumeImagesMax,
+  type VolumeOperation,
+  type VolumeSet,
+} from '../../../core/records/schemas/volume.ts'
 import {
   automaticRequest,
   awaitedVolumes,
   fencedAfterMsOf,
+  hasSoundOwner,
   imagesOf,
   isUnfenced,
   policyOf,
   type Situation,
+  stalledInstallationOf,
   withoutRefused,
 } from '../../../core/volumes/begin.ts'
 import type { Bundle } from '../../../core/volumes/bundles.ts'
@@ -34,9 +41,10 @@ import {
 } from '../../../core/volumes/next-step.ts'
 import {
   chooseStandbys,
-  hasBrokenPool,
+  lacksRoom,
   readyCopies,
   soundStandbys,
+  withStandbys,
 } from '../../../core/volumes/standbys.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
@@ -56,6 +64,8 @@ import { type ControllerContext, type LeaderTerm, followViews } from '../context
 import type { GuardedWrites } from '../placement/resource-records.ts'
 import type { SchedulerRecords } from '../placement/scheduler-updater.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
+import { readPinnedImage } from '../../cluster-state/units.ts'
+import { StandbyReview } from './standby-review.ts'
 import { failuresAfter, refusalWrites, stepWrites } from './writes.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
@@ -64,6 +74,8 @@ import { isHostPathsVolume } from '../../../base/units/resources.ts'
 const checkEveryMs = 1000
 /** How often the scheduler is asked again for the standbys that a set lacks. */
 const shortageCheckMs = 15_000
+/** A revision can record its image without any change of its units. */
+const imageCheckMs = 15_000
 /** A drain moves one bundle after the other, so that each stop is short. */
 const movesPerMachineMax = 1
 
@@ -75,6 +87,8 @@ export class VolumeController {
   readonly #runner: Runner
   readonly #slices: TimeSlices
   readonly #views
+  readonly #review: StandbyReview
+  readonly #pins = new WeakMap<Bundle, { readonly atMs: number; readonly pins: PinnedImage[] }>()
   /** These two are kept until their `key`, which is made of revisions, changes. */
   #records: { readonly key: string; readonly value: VolumeRecords } | undefined
   #bundles: { readonly key: string; readonly value: ReadonlyMap<string, Bundle> } | undefined
@@ -90,6 +104,7 @@ export class VolumeController {
     this.#slices = new TimeSlices(context.clock, leaderTerm.signal)
     const retry = { message: 'cannot update the records of volumes', afterMs: 200 }
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#pass(), retry })
+    this.#review = new StandbyReview(context, leaderTerm)
     const { wake } = this
     this.#views = {
       sets: new RecordView(keyspace.volumeSets, wake),
@@ -124,19 +139,35 @@ export class VolumeController {
     const readSnapshot = once(async () =>
       snapshotOf(await readClusterWithFiles(this.#context), clock),
     )
-    for (const operation of model.records.operations) await this.#advance(operation, model)
+    const interrupted = new Set(
+      model.records.operations.map(({ value }) => holdsVolumes(value.phase) && value.interrupts),
+    )
+    for (const operation of model.records.operations)
+      if (!interrupted.has(operation.value.id)) await this.#advance(operation, model)
     await this.#beginAutomatic(model, readSnapshot)
     await this.#recordLabelRules(model)
     for (const set of model.records.sets) {
       if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
       await this.#updateSet(set, model, readSnapshot)
     }
+    if (model.records.sets.some(({ value }) => value.standbys.length > 0))
+      this.#review.wakeIfDue(() => this.#reviewKey())
     const ids = new Set(model.records.sets.map(({ value }) => value.id))
     this.#askedMs = new Map([...this.#askedMs].filter(([id]) => ids.has(id)))
     this.#awaitsReports = model.records.operations.some(({ value }) => holdsVolumes(value.phase))
     this.#runner.wakeAfter(hasRecords ? checkEveryMs : Infinity)
     const work = { units: model.records.volumes.length, computedMs }
     await pauseAfterPass(clock, work, this.#leaderTerm.signal)
+  }
+
+  #reviewKey(): string {
+    const { machines, units, placements, resources } = this.#cluster
+    const { sets, reports } = this.#views
+    const views = [machines, units, placements, resources.leaving, resources.volumes, sets]
+    return JSON.stringify([
+      views.map(({ revision }) => revision),
+      reports.values.map(({ poolProblem, noRoomFor }) => [poolProblem, noRoomFor]),
+    ])
   }
 
   /** Volumes, sets and operations change together, so they are read at one revision and not taken from the views. */
@@ -272,8 +303,9 @@ export class VolumeController {
     )
     for (const { value: record } of volumes) {
       if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
-      if (record.operation !== undefined || isHostPathsVolume(record.name)) continue
+      if (isHostPathsVolume(record.name)) continue
       const situation = model.situationOf(record.name)
+      if (record.operation !== undefined && !stalledInstallationOf(situation)) continue
       if (situation.records[0] !== record || (await this.#addAwaited(situation))) continue
       const request = automaticRequest(situation)
       if (request === undefined) continue
@@ -349,22 +381,20 @@ export class VolumeController {
     const compare = [unchanged(key, stored)]
     if (own.length < set.volumes.length)
       return this.#commit({ compare, then: [{ kind: 'delete', key }] })
-    // While the owner's data is in doubt, the standbys may have the last copies.
-    const isSound =
-      situation.machine(set.owner)?.status === 'ready' &&
-      !hasBrokenPool(situation.machine(set.owner)) &&
-      own.every(({ state }) => state !== 'missing')
-    if (!isSound) return
-    // A machine that must not have the data does not wait for its replacement, or for the end of an operation.
-    const standbys = withoutRefused(set.standbys, situation)
+    if (!hasSoundOwner(set, situation)) return
+    // A machine that must not have the data does not wait for its replacement, or for the end of an operation. But a rule
+    // that the owner breaks too may be misspelt.
+    const isRuleMet = withoutRefused([set.owner], situation).length > 0
+    const standbys = isRuleMet ? withoutRefused(set.standbys, situation) : set.standbys
     if (standbys.length < set.standbys.length)
       return this.#commit({
         compare,
-        then: [keyspace.volumeSets.put({ ...set, standbys }, set.id)],
+        then: [keyspace.volumeSets.put(withStandbys(set, standbys), set.id)],
       })
     if (own.some(({ operation }) => operation !== undefined)) return
     const policy = policyOf(situation) ?? { copies: 1, intervalMs: set.policy.intervalMs }
-    const { unfenced: _unfenced, fencedAfterMs: _fencedAfterMs, ...rest } = set
+    const { unfenced: _unfenced, fencedAfterMs: _fencedAfterMs, pinnedImages: _pins, ...rest } = set
+    const pinnedImages = await this.#pinnedImagesOf(situation.bundle)
     const fencedAfterMs = fencedAfterMsOf(situation.bundle)
     const user = situation.bundle.users.find((each) => !each.isTransient && isUnfenced(each))
     const unfenced = user?.name ?? (await this.#formerWriterOf(set, situation))
@@ -373,6 +403,7 @@ export class VolumeController {
         ...rest,
         policy,
         images: imagesOf(situation.bundle),
+        ...(pinnedImages.length > 0 && { pinnedImages }),
         ...(unfenced !== undefined && { unfenced }),
         ...(fencedAfterMs > 0 && { fencedAfterMs }),
       },
@@ -381,6 +412,24 @@ export class VolumeController {
     )
     if (!sameJson(next, set))
       await this.#commit({ compare, then: [keyspace.volumeSets.put(next, set.id)] })
+  }
+
+  async #pinnedImagesOf(bundle: Bundle): Promise<PinnedImage[]> {
+    const { store, clock } = this.#context
+    const atMs = clock.monotonicMs()
+    const known = this.#pins.get(bundle)
+    if (known !== undefined && atMs - known.atMs < imageCheckMs) return known.pins
+    const images = imagesOf(bundle)
+    const found = new Map<string, PinnedImage>()
+    for (const { name, isTransient } of bundle.users) {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
+      const unit = isTransient ? undefined : this.#cluster.units.get(name)?.value
+      const pin = unit && (await readPinnedImage(store, unit))
+      if (pin && images.includes(pin.name)) found.set(`${pin.name}@${pin.digest}`, pin)
+    }
+    const pins = [...found.values()].slice(0, volumeImagesMax)
+    this.#pins.set(bundle, { atMs, pins })
+    return pins
   }
 
   /** A unit whose new file only reads the volumes may write until its old container is gone. */
@@ -404,17 +453,21 @@ export class VolumeController {
     const { shortage: _shortage, ...rest } = set
     const isShort = (each: VolumeSet) =>
       soundStandbys(each, situation).length < set.policy.copies - 1
-    if (!isShort(set)) return { ...rest, standbys: chooseStandbys(set, situation, []) }
+    if (!isShort(set)) return withStandbys(rest, chooseStandbys(set, situation, []))
     if (clock.monotonicMs() < (this.#askedMs.get(set.id) ?? -Infinity) + shortageCheckMs) return set
     const { tie } = situation.bundle
     const all = await this.#slices.runToEnd(candidatesOf(situation, await readSnapshot()))
     const fit = all.flatMap(({ machine, refusal }) =>
       (tie ?? refusal) === undefined ? machine : [],
     )
-    const next = { ...rest, standbys: chooseStandbys(set, situation, fit) }
+    const next = withStandbys(rest, chooseStandbys(set, situation, fit))
     if (!isShort(next)) return next
     this.#askedMs.set(set.id, clock.monotonicMs())
-    const reasons = all.flatMap(({ machine, refusal = situation.report(machine)?.poolProblem }) =>
+    const poolProblemOf = (id: string): string | undefined =>
+      lacksRoom(situation, id, set.id)
+        ? 'the pool has no room for the copy'
+        : situation.report(id)?.poolProblem
+    const reasons = all.flatMap(({ machine, refusal = poolProblemOf(machine) }) =>
       machine === set.owner || refusal === undefined
         ? []
         : `on ${situation.machine(machine)?.name}, ${refusal}`,

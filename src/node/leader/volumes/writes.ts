@@ -57,11 +57,12 @@ export function stepWrites(
   const sets =
     step.phase === 'starting' ? setWrites(context, operation, model) : { compare: [], then: [] }
   const event = eventOf(operation, situation)
+  const interrupted = model.records.operations.find(({ value }) => value.id === before.interrupts)
   return {
     compare: [...compare, ...records.map((each) => unchanged(each.key, each)), ...sets.compare],
     then: [
       keyspace.volumeOperations.put(operation, operation.id),
-      ...records.flatMap((record) => volumeWrites(record, operation)),
+      ...records.flatMap((record) => volumeWrites(record, operation, interrupted?.value)),
       ...sets.then,
       ...(event === undefined ? [] : [putEvent(context, event)]),
     ],
@@ -71,10 +72,18 @@ export function stepWrites(
 function volumeWrites(
   { key, value }: Stored<VolumeRecord>,
   operation: VolumeOperation,
+  interrupted: VolumeOperation | undefined,
 ): Operation[] {
   const { phase, id, to } = operation
   const { operation: _operation, isLocked: _isLocked, ...free } = value
   const put = (record: VolumeRecord) => keyspace.volumes.put(record, record.machine, record.name)
+  // No unit may start with data that is half installed.
+  if (
+    interrupted?.phase === 'installing' &&
+    interrupted.volumes.includes(free.name) &&
+    phase !== 'starting'
+  )
+    return [put({ ...free, operation: phase === 'failed' ? interrupted.id : id, isLocked: true })]
   if (holdsVolumes(phase))
     return [
       put({ ...free, operation: id, ...(locksVolumes(operation, phase) && { isLocked: true }) }),
@@ -110,6 +119,7 @@ function setWrites(
     policy,
     images,
     sinceMs,
+    ...(kept?.value.pinnedImages && { pinnedImages: kept.value.pinnedImages }),
     // `replaces` has ids of both sets and trees, so a set must not have the id of its first tree.
     id: kept?.value.id ?? toHex(entropy.bytes(8)),
     epoch: (kept?.value.epoch ?? 0) + 1,

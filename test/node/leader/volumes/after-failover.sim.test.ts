@@ -14,7 +14,7 @@ import {
   untilWritten,
   writerFile,
 } from '../../../sim/helpers/volume-helpers.ts'
-import { byPolicy } from './fixture.ts'
+import { byPolicy, onTwo } from './fixture.ts'
 
 t.test('a move keeps its old data if a failover follows before the service has run', async (t) => {
   const cluster = await startVolumeCluster()
@@ -30,7 +30,7 @@ t.test('a move keeps its old data if a failover follows before the service has r
 
 t.test('later operations do not delete what a failover has set aside', async (t) => {
   const cluster = await startVolumeCluster()
-  const first = await startWriter(cluster, byPolicy)
+  const first = await startWriter(cluster, `${byPolicy}\n${onTwo}`)
   const operations = cluster.records.volumeOperations
   const untilAllDone = () =>
     until(cluster, 'all is done', () => operations.values.every(({ phase }) => phase === 'done'))

@@ -14,11 +14,11 @@ import {
   untilWritten,
   writerFile,
 } from '../../../sim/helpers/volume-helpers.ts'
-import { byPolicy, copies, failover } from './fixture.ts'
+import { byPolicy, copies, failover, onTwo } from './fixture.ts'
 
 t.test('the policy fails over, but not to a copy that is too old', async (t) => {
   const cluster = await startVolumeCluster()
-  const first = await startWriter(cluster, byPolicy)
+  const first = await startWriter(cluster, `${byPolicy}\n${onTwo}`)
   await untilCopied(cluster)
   first.losePower()
   const second = await untilWritten(cluster)
@@ -61,7 +61,7 @@ t.test('the policy does not fail over while a unit without fencing may write', a
 
 t.test('a reader without fencing does not switch the failover off', async (t) => {
   const cluster = await startVolumeCluster()
-  const owner = await startWriter(cluster, byPolicy)
+  const owner = await startWriter(cluster, `${byPolicy}\n${onTwo}`)
   await startUnit(cluster, 'reader.service', unitFile('', { flags: '-v data:/data:ro' }))
   await until(cluster, 'both run', () => owner.engine.running.length === 2)
   const [standby] = await untilCopied(cluster)

@@ -15,13 +15,13 @@ import {
   untilPhase,
   untilWritten,
 } from '../../../sim/helpers/volume-helpers.ts'
-import { copies, failover, fullCopies } from './fixture.ts'
+import { copies, failover, fullCopies, onTwo } from './fixture.ts'
 
 t.test(
   'an operator fails over from a machine that is cut off, and it returns as a standby',
   async (t) => {
     const cluster = await startVolumeCluster()
-    const owner = await startWriter(cluster, `${copies}\nFencing=stop`, ['log', 'data'])
+    const owner = await startWriter(cluster, `${copies}\nFencing=stop\n${onTwo}`, ['log', 'data'])
     const [standby] = await untilCopied(cluster)
     await t.rejects(begin(cluster, failover), /is ready/)
     await cluster.runFor(3000)
