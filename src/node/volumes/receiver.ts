@@ -36,6 +36,8 @@ const failuresBetweenFullCopies = 100
 const uploadIdleMs = 120_000
 const poolProblemMs = 60_000
 const removalMsMax = 30_000
+/** The units are stopped meanwhile, so this wait is shorter. */
+const cancelledStartMsMax = 5000
 /** How often and for how long a move repeats a round with a source that flaps. */
 const reconnectEveryMs = 500
 const reconnectMsMax = 600_000
@@ -171,9 +173,9 @@ export class VolumeReceiver {
   }
 
   /** A machine that has just returned may still have to stop and remove the old containers. */
-  async #awaitUnused(name: string, { signal }: Progress): Promise<void> {
+  async #awaitUnused(name: string, { signal }: Progress, msMax = removalMsMax): Promise<void> {
     const { data, clock } = this.#context
-    for (const endMs = clock.monotonicMs() + removalMsMax; ; await sleep(clock, 500, signal)) {
+    for (const endMs = clock.monotonicMs() + msMax; ; await sleep(clock, 500, signal)) {
       const found = await data.describe(name, false)
       if (!found?.containers.length || signal.aborted || clock.monotonicMs() > endMs)
         return requireUnused(name, found, 'any')
@@ -239,15 +241,18 @@ export class VolumeReceiver {
       return
     }
     const tree = { id, isPooled: operation.policy !== undefined }
-    const which = from === to && kind !== 'export' ? 'any' : 'running'
+    const isInPlace = from === to && kind !== 'export'
     // An earlier process may have reported the tree as complete, so nothing in it is replaced.
     const arrived = (await data.list()).trees.find((each) => each.id === id)?.volumes ?? []
     for (const name of operation.volumes) {
       const isImported = operation.imported.includes(name)
-      if (isImported) requireUnused(name, await data.describe(name, false), 'any')
+      if (isImported) await this.#awaitUnused(name, progress, cancelledStartMsMax)
       if (isImported || arrived.includes(name)) continue
       const found = await this.#describe(operation, name, false)
-      requireUnused(name, found, which)
+      requireUnused(name, found, 'running')
+      // The engine may finish creating a container after its start was cancelled. It never runs, and the agent removes it.
+      if (isInPlace && found?.containers.length)
+        await this.#awaitUnused(name, progress, cancelledStartMsMax)
       const remote = () =>
         this.#stream(from, readVolumeCall, { operation: id, volume: name }, progress)
       const content = found === undefined ? 'empty' : from === to ? 'engine' : remote()

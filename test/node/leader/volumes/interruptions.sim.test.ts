@@ -4,9 +4,11 @@ import { startWithOneVoter } from '../../../sim/helpers/cluster-helpers.ts'
 import { request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
+  deployWriter,
   isolate,
   operationOf,
   setOf,
+  settled,
   startWriter,
   until,
   untilCopied,
@@ -85,4 +87,21 @@ t.test('a writer that becomes a reader counts until its old container is gone', 
   await t.rejects(begin(cluster, failover), /guest.service has no fencing/)
   cluster.network.healAll()
   await until(cluster, 'it only reads', () => setOf(cluster)?.unfenced === undefined)
+})
+
+t.test('a move into the pool outlasts the container of a cancelled start', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const { engine } = await startWriter(cluster)
+  const spec = { Image: engine.running[0]!.image, HostConfig: { Binds: ['data:/data'] } }
+  const id = await settled(cluster, engine.create('late', spec))
+  await deployWriter(cluster, copies)
+  const operation = await until(
+    cluster,
+    'it begins',
+    () => cluster.records.volumeOperations.values[0],
+  )
+  await untilPhase(cluster, operation, 'copying')
+  await cluster.runFor(1000)
+  engine.removeContainer(id)
+  t.match(await untilPhase(cluster, operation, 'starting'), { phase: 'starting', error: undefined })
 })
