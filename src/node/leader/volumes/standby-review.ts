@@ -1,11 +1,11 @@
 /**
- * Begins the replacements that `core/volumes/replacements.ts` finds; the volume controller ends them. A review asks the
+ * Begins the replacements that `core/what-if/better-standbys.ts` finds; the volume controller ends them. A review asks the
  * scheduler about every set, so it has its own passes, for which no failover waits.
  */
 import { volumeSets } from '../../../core/records/keyspace.ts'
 import type { VolumeSet } from '../../../core/records/schemas/volume.ts'
 import { wholeSetOf } from '../../../core/volumes/begin.ts'
-import { type CopiedSet, replacementsIn } from '../../../core/volumes/replacements.ts'
+import { type CopiedSet, replacementsIn } from '../../../core/what-if/better-standbys.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'

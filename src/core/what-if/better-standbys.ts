@@ -7,9 +7,9 @@ import { Explainer } from '../placement/explain.ts'
 import { type SchedulerState, schedulerStateYielding } from '../placement/scheduler-state.ts'
 import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
 import type { VolumeSet } from '../records/schemas/volume.ts'
-import { hasSoundOwner, type Situation } from './begin.ts'
-import { candidatesIn, movingUnitsOf } from './candidates.ts'
-import { countedStandbys, newStandbys } from './standbys.ts'
+import { hasSoundOwner, type Situation } from '../volumes/begin.ts'
+import { candidatesIn, movingUnitsOf } from '../volumes/candidates.ts'
+import { countedStandbys, newStandbys } from '../volumes/standbys.ts'
 
 export interface CopiedSet {
   readonly set: VolumeSet
