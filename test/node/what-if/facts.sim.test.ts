@@ -130,7 +130,7 @@ for (const [title, flags, isUsed, outcome] of [
 t.test('a machine that does not answer is not said to lack an image', async (t) => {
   const cluster = await startWithLoadedImage('')
   const { engine } = cluster.machines[2]!
-  const { imageId } = engine
+  const imageId = engine.imageId.bind(engine)
   const askWhileSilent = async () => {
     engine.imageId = () => Promise.reject(new JangadaError('JGD_ENGINE_DOWN', 'no answer'))
     const loss = await whatIf(cluster, 'm1')

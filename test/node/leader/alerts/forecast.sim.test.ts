@@ -91,7 +91,7 @@ t.test('status does not say "survives" after a change, or without an image', asy
 
   m3!.engine.imageStore.add(image)
   const lookups = [m1, m2, m3].map((each) =>
-    t.capture(each!.engine, 'imageId', each!.engine.imageId),
+    t.capture(each!.engine, 'imageId', each!.engine.imageId.bind(each!.engine)),
   )
   for (let views = 0; views < 30; views += 1) {
     await kept()
