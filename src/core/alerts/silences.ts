@@ -2,6 +2,7 @@
  * Decides which silences are in force, and which problems they cover. A silence stores the time that it has left, and
  * the leader counts that down on its monotonic clock. So no wall clock can end or prolong a silence.
  */
+import { rebootMsMax } from '../../base/machines/status.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import type { SilenceRecord } from '../records/schemas/alert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -10,7 +11,7 @@ import type { Problem } from './rule.ts'
 /** How long a drain silences its machine. */
 export const drainSilenceMs = 3_600_000
 /** Nobody may be watching an upgrade, so its drains only leave time for a reboot. */
-const upgradeSilenceMs = 15 * 60_000
+const upgradeSilenceMs = rebootMsMax
 /** The leader stores the time left this often. A new leader prolongs a silence by up to this time, plus the election. */
 const saveEveryMs = 30_000
 

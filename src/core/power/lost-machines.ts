@@ -104,7 +104,7 @@ export function cycleAfterMs(
 ): number {
   const { id, drain, metadata, wakeFailed } = facts.machine
   if (wakeFailed || metadata[staysOnLabel.name] === staysOnLabel.value) return Infinity
-  // The upgrade has moved the units, and has told the machine to reboot.
+  // An upgrade or a rolling reboot has moved the units, and has told the machine to reboot.
   if (upgrade?.state === 'running' && upgrade.machine === id && upgrade.turn?.stage === 'reboot')
     return bootMs
   // Somebody is probably working on a drained machine.

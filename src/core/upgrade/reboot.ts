@@ -50,6 +50,7 @@ export function startReboot(
     rebooted: [],
     skipped: [],
     units: [],
+    sets: [],
     attempt: (reboot?.attempt ?? 0) + 1,
     absent: [...lost],
   }
@@ -67,6 +68,7 @@ export function resumeReboot({ reboot, lost }: RebootSituation): RebootRecord {
     state: 'running',
     reason: '',
     units: [],
+    sets: [],
     attempt: attempt + 1,
     absent: [...lost],
   }
@@ -78,7 +80,7 @@ export function resumeReboot({ reboot, lost }: RebootSituation): RebootRecord {
   return { ...resumed, turn: { ...turn, units: [] } }
 }
 
-/** A machine that may have been told to reboot completes its turn. */
+/** A machine that may have been told to reboot completes its turn, unless an obstacle holds its reboot up. */
 export function cancelReboot({ reboot }: RebootSituation): RebootRecord {
   const current = requireReboot(reboot)
   const isRebooting = current.state === 'running' && current.turn?.stage === 'reboot'
@@ -93,7 +95,7 @@ function requireReboot(reboot: RebootRecord | undefined): RebootRecord {
 
 export function withoutTurn(reboot: RebootRecord): RebootRecord {
   const { machine: _machine, turn: _turn, ...rest } = reboot
-  return { ...rest, units: [], reason: '' }
+  return { ...rest, units: [], sets: [], reason: '' }
 }
 
 export const skipMachine = (reboot: RebootRecord, id: string, reason: string): RebootRecord => ({

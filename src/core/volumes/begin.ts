@@ -9,7 +9,14 @@ import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
 import { losesData } from './next-step.ts'
-import { hasBrokenPool, lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
+import {
+  hasBrokenPool,
+  lastRoundOf,
+  lossOf,
+  type Machines,
+  readyCopies,
+  takesData,
+} from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
   | { readonly kind: 'pool' }
@@ -241,9 +248,7 @@ function requireSnapshots(
 
 const needingPool = (candidates: readonly Candidate[], { machine }: Machines): Candidate[] =>
   candidates.map((each) =>
-    hasBrokenPool(machine(each.machine))
-      ? { ...each, refusal: 'the pool cannot be written' }
-      : each,
+    takesData(machine(each.machine)) ? each : { ...each, refusal: 'the pool cannot be written' },
   )
 
 /** While the machines reboot in turn, the standby that has come back last will not have to pass the volumes on. */

@@ -93,6 +93,20 @@ export function volumeFactsOf(records: {
 }
 export type VolumeFacts = ReturnType<typeof volumeFactsOf>
 
+/** The sets of which the machine is the owner or a standby, and whose copies are all current. */
+export const currentSetsOn = (
+  sets: readonly VolumeSet[],
+  id: string,
+  machines: Omit<Machines, 'domainOf'>,
+): VolumeSet[] =>
+  sets
+    .filter(({ owner, standbys }) => owner === id || standbys.includes(id))
+    .filter((set) =>
+      copiesOf(set, machines).every(
+        ({ ageMs = Infinity, error }) => error === undefined && ageMs <= copyAgeMsMax(set.policy),
+      ),
+    )
+
 /** A set whose copy on this standby has not caught up since the machine came back. */
 export function findLaggingSet(
   sets: readonly VolumeSet[],

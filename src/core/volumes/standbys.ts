@@ -25,6 +25,10 @@ export function hasBrokenPool(machine: MachineRecord | undefined): boolean {
   return condition !== undefined && condition.reason !== ('WritesHang' satisfies PoolFault)
 }
 
+/** Whether the machine's pool can take new data. One that hangs cannot. */
+export const takesData = (machine: MachineRecord | undefined): boolean =>
+  conditionOf(machine, 'PoolUnwritable') === undefined
+
 /** The standbys that are ready and can continue with a copy, the newest copy first. */
 export const readyCopies = (set: VolumeSet, machines: Machines) =>
   set.standbys
@@ -67,7 +71,7 @@ function readOnlySinceMs(owner: MachineRecord | undefined, copyMs: number): numb
 function isUnreliable(id: string, { machine, nowMs }: Machines): boolean {
   const record = machine(id)
   if (record === undefined) return false
-  if (hasBrokenPool(record)) return true
+  if (!takesData(record)) return true
   if (conditionOf(record, 'Flapping') === undefined) return false
   return totalLostMs(record, nowMs) >= replaceStandbyAfterMs
 }

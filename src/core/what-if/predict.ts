@@ -1,21 +1,13 @@
 /** Says what the loss of some machines would do to the quorum, to each service, and to the floating addresses. */
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { machineId } from '../../base/ids.ts'
+import type { Cause, Prediction, ServiceOutcome } from '../../base/machines/prediction.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { chooseHolder } from '../network/floating.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import { majorityOf } from '../voters/view.ts'
 import { deadlinesOf, Rehearsal } from './rehearsal.ts'
-import type {
-  Cause,
-  Container,
-  LocalNeed,
-  Loss,
-  LossFacts,
-  Prediction,
-  ServiceFacts,
-  ServiceOutcome,
-} from './types.ts'
+import type { Container, LocalNeed, Loss, LossFacts, ServiceFacts } from './types.ts'
 
 interface Aftermath {
   readonly facts: LossFacts

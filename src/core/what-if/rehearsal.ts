@@ -6,6 +6,7 @@
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import { machineId, type UnitName, unitName } from '../../base/ids.ts'
+import type { Cause } from '../../base/machines/prediction.ts'
 import { type Deadlines, deadlines, fencingWaitMs } from '../liveness/deadlines.ts'
 import { obstacleTitles } from '../placement/constraints/list.ts'
 import { type Decision, isRemoval, type UnplaceReason } from '../placement/decisions.ts'
@@ -26,7 +27,7 @@ import {
 } from '../volumes/begin.ts'
 import { candidatesIn } from '../volumes/candidates.ts'
 import { copyOn, readyCopies } from '../volumes/standbys.ts'
-import type { Cause, Drain, LossFacts } from './types.ts'
+import type { Drain, LossFacts } from './types.ts'
 
 /** Each plan may free capacity for the next. Units at the end of a longer chain count as waiting. */
 const plansPerStepMax = 8

@@ -1,4 +1,4 @@
-/** The question "what if these machines lose power now?", and its answer. */
+/** The question "what if these machines lose power now?". The answer is in `base/machines/prediction.ts`. */
 import type { UnitName } from '../../base/ids.ts'
 import type { FencingTimes } from '../../base/units/fencing-times.ts'
 import type { HolderInput } from '../network/floating.ts'
@@ -71,39 +71,4 @@ export interface Loss {
   readonly presenceOn: (machine: string, need: LocalNeed) => Presence
   /** The machines are drained before they go off. */
   readonly drain?: Drain
-}
-
-/** Why a container does not come back. */
-export interface Cause {
-  readonly reason: string
-  readonly hint?: string
-  /** The cluster is about to remove the cause. */
-  readonly isPending?: boolean
-}
-
-export interface ServiceOutcome extends Partial<Cause> {
-  readonly service: string
-  readonly outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
-  readonly containers: number
-  readonly stopped: number
-  readonly replaced: number
-  /** The names of the machines that get the replacements. */
-  readonly to: readonly string[]
-  /** Until the last replacement is placed. */
-  readonly afterMs?: number
-  readonly lossMs?: number
-  /** A service that stays down, and on which this one depends, directly or through others. */
-  readonly lacks?: string
-  readonly brokenPromise?: 'failover' | 'replicas' | 'host-name'
-}
-
-export interface Prediction {
-  readonly survives: boolean
-  readonly keepsQuorum: boolean
-  /** Only those that the loss affects. */
-  readonly services: readonly ServiceOutcome[]
-  /** Those that lose their holder, with the name of the next one. */
-  readonly addresses: readonly { readonly address: string; readonly to?: string }[]
-  /** The names of the machines that are off, and would be woken. */
-  readonly woken: readonly string[]
 }

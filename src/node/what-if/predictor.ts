@@ -4,8 +4,9 @@
  * prediction is repeated if one was wrong.
  */
 import type { MachineId } from '../../base/ids.ts'
+import type { Prediction } from '../../base/machines/prediction.ts'
 import { predictLoss } from '../../core/what-if/predict.ts'
-import type { LocalNeed, Loss, LossFacts, Prediction, Presence } from '../../core/what-if/types.ts'
+import type { LocalNeed, Loss, LossFacts, Presence } from '../../core/what-if/types.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { TimeSlices } from '../../ports/time-slices.ts'
@@ -82,16 +83,16 @@ export class Predictor {
 
   /** Resolves with true if all assumptions hold. */
   async #check(assumed: Assumptions): Promise<boolean> {
-    const machines = this.#facts.machines.filter(({ id }) => assumed.has(id))
-    // A machine that would be woken cannot answer now.
-    for (const { id, status } of machines) if (status !== 'ready') this.#silent.add(id)
-    const ready = machines.filter(({ status }) => status === 'ready')
+    // A machine that would be woken cannot answer, and nothing could end an alert about it.
+    const ready = this.#facts.machines.filter(
+      ({ id, status }) => assumed.has(id) && status === 'ready',
+    )
     const responses = await askMachines(this.#context, ready, (id) =>
       this.#ask(id, [...(assumed.get(id)?.values() ?? [])]),
     )
     for (const { machine, response } of responses)
       if (response === undefined) this.#silent.add(machine.id)
-    return responses.filter(({ response }) => response === true).length === machines.length
+    return responses.every(({ response }) => response === true)
   }
 
   /** Resolves with true if the machine has everything. */

@@ -214,3 +214,26 @@ t.test('a reboot and an upgrade exclude each other, and the rollback stays possi
   t.match(recordOf(cluster)?.skipped, [{ reason: /must admit it/ }])
   await t.resolves(request(cluster, 'POST', '/v1/upgrade/back'))
 })
+
+t.test('a copy that was broken before does not hold the reboot up', async (t) => {
+  const cluster = await startInstalled(10, 2, 1)
+  const standby = (await startDatabase(cluster))[0]!
+  standby.engine.volumes.capacityBytes = 0
+  await cluster.runFor(40_000)
+  await start(cluster, [standby])
+  await untilDone(cluster)
+  t.equal(systemOf(standby).reboots, 1)
+})
+
+t.test('a cancelled reboot does not wait for an obstacle, and then reboot after all', async (t) => {
+  const cluster = await startInstalled(11)
+  const [first, second] = cluster.machines.filter((each) => each !== cluster.leader?.machine)
+  systemOf(first!).reboot = async () => undefined
+  await start(cluster, [first!])
+  await until(cluster, 'the reboot is recorded', () => recordOf(cluster)?.turn?.stage === 'reboot')
+  second!.losePower()
+  await cluster.runFor(5000)
+  await request(cluster, 'POST', '/v1/reboot/cancel')
+  await untilDone(cluster)
+  t.same(drained(cluster), [])
+})

@@ -21,3 +21,13 @@ t.test('a pool that hangs is an alert, but a slow disk causes no failover', asyn
   t.equal((await volumes.untilWritten(cluster)).name, owner.name)
   t.notOk(cluster.records.volumeOperations.values.some(({ kind }) => kind === 'failover'))
 })
+
+t.test('a standby whose pool hangs is replaced', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  await volumes.startWriter(cluster, 'VolumeFailoverAfter=30s')
+  const standby = (await volumes.untilCopied(cluster))[0]!
+  standby.engine.volumeTools.testWriteMs = 600_000
+  t.ok(
+    await cluster.runUntil(() => !volumes.setOf(cluster)!.standbys.includes(standby.id), 200_000),
+  )
+})

@@ -111,6 +111,10 @@ function together(named: readonly string[], all: readonly MachineRecord[]): Ques
   const found = named.flatMap((text) =>
     text.includes('=') ? withLabel(text, all) : findMachine(records, text),
   )
+  if (!found.some(({ status }) => status === 'ready'))
+    throw new JangadaError('JGD_CONFLICT', `${named.join(' ')} is lost or off already`, {
+      hint: 'for what is down now: jangada status',
+    })
   return { name: named.join(' '), machines: [...new Set(found)] }
 }
 

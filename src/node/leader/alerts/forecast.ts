@@ -5,10 +5,10 @@
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
+import type { Prediction } from '../../../base/machines/prediction.ts'
 import type { BrokenPromise } from '../../../core/alerts/rule.ts'
 import type { Situation } from '../../../core/volumes/begin.ts'
 import { deadlinesOf } from '../../../core/what-if/rehearsal.ts'
-import type { Prediction } from '../../../core/what-if/types.ts'
 import { usableCopies } from '../../../core/what-if/usable-copies.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'

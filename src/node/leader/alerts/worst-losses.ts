@@ -1,7 +1,12 @@
 /** Keeps as much of a round's predictions as one picture can show, the worst first. */
 import * as Type from 'typebox'
-import { describeCluster, describeService, fails } from '../../../base/machines/loss-text.ts'
-import type { Prediction, ServiceOutcome } from '../../../core/what-if/types.ts'
+import {
+  describeCluster,
+  describeService,
+  fails,
+  type Prediction,
+  type ServiceOutcome,
+} from '../../../base/machines/prediction.ts'
 
 /** So many columns fit on a phone. */
 const machinesMax = 12

@@ -2,7 +2,7 @@
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { cycleAfterMs, type CycleSettings } from '../../../core/power/lost-machines.ts'
 import { LostMachines } from '../../../core/power/lost-machines.ts'
-import { upgrades } from '../../../core/records/keyspace.ts'
+import { reboots, upgrades } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { readLocalRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { AskBmc } from '../../power/bmc-calls.ts'
@@ -49,7 +49,9 @@ export class LostMachineChecks {
     const store = timeSlicedReader(context)
     const facts = await new PowerFactsReader(store).readWithVolumes(stored.value)
     const upgrade = await readLocalRecord(store, upgrades, 'current')
-    const afterMs = cycleAfterMs(facts, upgrade?.value, settings)
+    const reboot = await readLocalRecord(store, reboots, 'current')
+    const turns = reboot?.value.state === 'running' ? reboot : upgrade
+    const afterMs = cycleAfterMs(facts, turns?.value, settings)
     if (!this.#lost.takeCycle(id, afterMs, context.clock.monotonicMs())) return
     const message = `${name} is being power-cycled, because it has been lost for over ${afterMs / 1000} s`
     const event = { kind: 'machine.power-cycle', severity: 'warning', message } as const

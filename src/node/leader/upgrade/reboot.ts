@@ -17,7 +17,7 @@ import {
   whyAbsent,
   withoutTurn,
 } from '../../../core/upgrade/reboot.ts'
-import { findLaggingSet } from '../../../core/volumes/copies.ts'
+import { currentSetsOn, findLaggingSet } from '../../../core/volumes/copies.ts'
 import { failureDomain } from '../../../core/voters/domain.ts'
 import { findUnhealthyUnit, healthyUnitsOn } from '../../cluster-state/drain-progress.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
@@ -95,6 +95,9 @@ export class RollingReboot {
       machine: next.id,
       turn: { stage: 'drain' },
       units: healthyUnitsOn(cluster, next.id).slice(0, awaitedUnitsMax),
+      sets: currentSetsOn(sets, next.id, model.machines)
+        .map(({ id }) => id)
+        .slice(0, awaitedUnitsMax),
       reason: '',
     })
   }
@@ -110,6 +113,8 @@ export class RollingReboot {
       findUnfinishedWork: async () =>
         turn.stage === 'drain' ? (await this.#findUnhealthy(reboot, id)).unit : undefined,
     })
+    if (outcome.kind === 'wait' && !outcome.hasLimit && reboot.value.isCancelled)
+      return this.#write(reboot, withoutTurn(reboot.value))
     if (outcome.kind === 'wait') return this.#wait(reboot, outcome.why, outcome)
     if (outcome.kind === 'fail') return this.#fail(reboot, id, outcome.reason)
     const { turn: _turn, ...record } = { ...reboot.value, reason: '' }
@@ -135,7 +140,9 @@ export class RollingReboot {
   async #findUnhealthy(reboot: Reboot, id: string) {
     const { cluster, model } = await readVolumeModel(this.#options.context)
     const unit = findUnhealthyUnit(cluster, reboot.value.units, id)
-    const sets = model.records.sets.map(({ value }) => value)
+    const sets = model.records.sets.flatMap(({ value }) =>
+      reboot.value.sets.includes(value.id) ? value : [],
+    )
     const volume = findLaggingSet(sets, id, model.machines)?.volumes[0]
     return {
       unit: unit && `${unit} is not healthy`,

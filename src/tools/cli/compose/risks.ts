@@ -39,7 +39,7 @@ export async function riskLines(node: NodeClient, project: string): Promise<stri
       `warning: ${countText(others, 'other service')} would not survive the loss of a machine`,
     )
   if (others > 0 || !isComplete)
-    lines.push('next: to check the loss of each machine: jangada machine what-if')
+    lines.push('next, with a token without limits: jangada machine what-if')
   return lines
 }
 

@@ -1,5 +1,5 @@
 import { isJangadaError } from '../../../base/errors.ts'
-import { describeCluster, describeService, fails } from '../../../base/machines/loss-text.ts'
+import { describeCluster, describeService, fails } from '../../../base/machines/prediction.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { SiteLoss, WhatIfResponse } from '../../../node/api/machines/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
@@ -89,6 +89,7 @@ function siteLines({ survives, restore }: SiteLoss): string[] {
 export async function printPrediction(
   args: GlobalArguments,
   query: { readonly machine?: string[]; readonly drain?: 'all' | 'copied' | 'none' },
+  { leaves = false } = {},
 ): Promise<void> {
   if (args.json) return
   const response = await openNode(args)
@@ -96,8 +97,10 @@ export async function printPrediction(
     .catch((error: unknown) => {
       if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
     })
-  for (const loss of response?.losses ?? []) {
-    if (loss.survives && loss.services.length + loss.addresses.length === 0) continue
+  for (const predicted of response?.losses ?? []) {
+    // A machine that leaves hands its vote over.
+    const loss = leaves ? { ...predicted, keepsQuorum: true } : predicted
+    if (loss.keepsQuorum && loss.services.length + loss.addresses.length === 0) continue
     const title = `Without ${listNames(loss.machines)}:`
     if (query.machine === undefined) {
       if (!loss.survives) args.environment.stderr([`${title} ${summarize(loss)}`])

@@ -1,5 +1,5 @@
 /** The leader's prediction for the sample cluster. */
-import type { ServiceOutcome } from '../../../../src/core/what-if/types.ts'
+import type { ServiceOutcome } from '../../../../src/base/machines/prediction.ts'
 import type { ForecastSummary } from '../../../../src/node/leader/alerts/forecast.ts'
 import { WorstLosses } from '../../../../src/node/leader/alerts/worst-losses.ts'
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import type { ServiceOutcome } from '../../../../src/core/what-if/types.ts'
+import type { ServiceOutcome } from '../../../../src/base/machines/prediction.ts'
 import { WorstLosses } from '../../../../src/node/leader/alerts/worst-losses.ts'
 
 t.test('of 300 machines, the picture keeps the problems, and each row is complete', async (t) => {

@@ -1,32 +1,51 @@
-/** The sentences for a prediction of `core/what-if`, for the CLI and the dashboard. */
+/** The answer of `core/what-if`, and its sentences for the CLI and the dashboard. */
 import { assertNever } from '../assert.ts'
 import { listNames } from '../text/text.ts'
 
-interface Service {
+/** Why a container does not come back. */
+export interface Cause {
+  readonly reason: string
+  readonly hint?: string
+  /** The cluster is about to remove the cause. */
+  readonly isPending?: boolean
+}
+
+export interface ServiceOutcome extends Partial<Cause> {
+  readonly service: string
   readonly outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
   readonly containers: number
   readonly stopped: number
   readonly replaced: number
+  /** The names of the machines that get the replacements. */
   readonly to: readonly string[]
+  /** Until the last replacement is placed. */
   readonly afterMs?: number
   readonly lossMs?: number
-  readonly reason?: string
-  readonly hint?: string
+  /** A service that stays down, and on which this one depends, directly or through others. */
   readonly lacks?: string
-  readonly brokenPromise?: string
+  readonly brokenPromise?: 'failover' | 'replicas' | 'host-name'
 }
 
-interface Loss {
-  readonly services: readonly Service[]
+export interface Prediction {
+  readonly survives: boolean
   readonly keepsQuorum: boolean
+  /** Only those that the loss affects. */
+  readonly services: readonly ServiceOutcome[]
+  /** Those that lose their holder, with the name of the next one. */
   readonly addresses: readonly { readonly address: string; readonly to?: string }[]
+  /** The names of the machines that are off, and would be woken. */
   readonly woken: readonly string[]
 }
 
-export const fails = ({ outcome, brokenPromise }: Service): boolean =>
+export const fails = ({ outcome, brokenPromise }: ServiceOutcome): boolean =>
   outcome === 'down' || brokenPromise !== undefined
 
-export function describeCluster({ services, keepsQuorum, addresses, woken }: Loss): string {
+export function describeCluster({
+  services,
+  keepsQuorum,
+  addresses,
+  woken,
+}: Omit<Prediction, 'survives'>): string {
   return [
     ...(services.length === 0 ? ['No service is affected.'] : []),
     keepsQuorum ? 'The quorum holds.' : 'The quorum is lost.',
@@ -37,7 +56,7 @@ export function describeCluster({ services, keepsQuorum, addresses, woken }: Los
   ].join(' ')
 }
 
-export function describeService(service: Service): string {
+export function describeService(service: ServiceOutcome): string {
   const { outcome, containers, stopped, replaced, reason, hint, lacks } = service
   const parts = [describeOutcome(service)]
   if (outcome !== 'down' && stopped > replaced)
@@ -46,7 +65,7 @@ export function describeService(service: Service): string {
   return parts.join('; ') + (hint === undefined ? '' : `. Next: ${hint}`)
 }
 
-function describeOutcome(service: Service): string {
+function describeOutcome(service: ServiceOutcome): string {
   const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks } = service
   const loss =
     lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
