@@ -12,7 +12,7 @@ export interface Cause {
 
 export interface ServiceOutcome extends Partial<Cause> {
   readonly service: string
-  readonly outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
+  readonly outcome: 'serves' | 'restarts' | 'moves' | 'fails-over' | 'down'
   readonly containers: number
   readonly stopped: number
   readonly replaced: number
@@ -23,6 +23,8 @@ export interface ServiceOutcome extends Partial<Cause> {
   readonly lossMs?: number
   /** A service that stays down, and on which this one depends, directly or through others. */
   readonly lacks?: string
+  /** Likewise, the service that is away for the longest time, but comes back. */
+  readonly awaits?: string
   readonly brokenPromise?: 'failover' | 'replicas' | 'host-name'
 }
 
@@ -57,16 +59,17 @@ export function describeCluster({
 }
 
 export function describeService(service: ServiceOutcome): string {
-  const { outcome, containers, stopped, replaced, reason, hint, lacks } = service
+  const { outcome, containers, stopped, replaced, reason, hint, lacks, awaits } = service
   const parts = [describeOutcome(service)]
   if (outcome !== 'down' && stopped > replaced)
     parts.push(`loses ${stopped - replaced} of ${containers} containers: ${reason}`)
   if (lacks !== undefined) parts.push(`depends on ${lacks}, which stays down`)
+  else if (awaits !== undefined) parts.push(`must do without ${awaits} until that is back`)
   return parts.join('; ') + (hint === undefined ? '' : `. Next: ${hint}`)
 }
 
 function describeOutcome(service: ServiceOutcome): string {
-  const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks } = service
+  const { outcome, containers, replaced, to, afterMs, lossMs, reason, lacks, awaits } = service
   const loss =
     lossMs === undefined ? '' : `, and loses at most ${Math.ceil(lossMs / 1000)} s of writes`
   // A drain has no fixed times, and they decide which machine gets a unit.
@@ -76,12 +79,14 @@ function describeOutcome(service: ServiceOutcome): string {
       : `${listNames(to)} after ${Math.round(afterMs / 1000)} s${loss}`
   switch (outcome) {
     case 'serves': {
-      const keeps = lacks === undefined ? 'keeps serving' : 'keeps running'
+      const keeps = (lacks ?? awaits) === undefined ? 'keeps serving' : 'keeps running'
       if (replaced === 0) return keeps
       return `${keeps}; replaces ${replaced} of ${containers} containers on ${arrival}`
     }
     case 'restarts':
       return `starts on ${arrival}`
+    case 'moves':
+      return 'stops while its volumes move to another machine'
     case 'fails-over':
       return `fails over to ${arrival}`
     case 'down':

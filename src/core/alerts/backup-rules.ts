@@ -1,9 +1,8 @@
 /** The alert rules about backups. Their public summaries do not name the target. */
 import { utcText } from '../../base/units/schedules.ts'
+import { isOverdue } from '../../base/backups/overdue.ts'
 import type { AlertRule } from './rule.ts'
 
-/** A backup may take this long, or three times as long as the last one. */
-const overdueAfterMs = 3_600_000
 const weekMs = 7 * 86_400_000
 
 export const backupFailed: AlertRule = {
@@ -40,8 +39,7 @@ export const backupOverdue: AlertRule = {
   command: 'jangada backup ls',
   *problems({ backupTargets, commonWallMs }) {
     for (const { key: subject, dueMs, success } of backupTargets) {
-      const tookMs = success === undefined ? 0 : success.endedMs - success.startedMs
-      if (commonWallMs <= dueMs + Math.max(overdueAfterMs, 3 * tookMs)) continue
+      if (!isOverdue({ dueMs, success }, commonWallMs)) continue
       const description = `No backup has been completed since one was due at ${utcText(dueMs)}. Next: jangada backup ls`
       yield { subject, summary: 'a backup is overdue', description }
     }

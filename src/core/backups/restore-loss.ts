@@ -1,5 +1,6 @@
 /** Says what a restore would lose, if all machines were gone for good. */
 import { isAccepted } from '../../base/backups/omissions.ts'
+import { isOverdue } from '../../base/backups/overdue.ts'
 import type { BackupTarget } from '../records/schemas/backup.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import { coverageOf, type DataUser, findUnsavedData } from './coverage.ts'
@@ -19,6 +20,8 @@ interface RestoreLoss {
   /** The time since a backup of this target was last read back. */
   readonly verifiedAgoMs?: number
   readonly hasFailedVerification: boolean
+  /** A later backup has failed, or is overdue. */
+  readonly isBehind: boolean
   /** The target is a directory on one of the machines. */
   readonly isOnSite: boolean
 }
@@ -42,6 +45,7 @@ export function predictRestore(
         excluded: excludedBy(target, data),
         ...(verifiedMs !== undefined && { verifiedAgoMs: since(verifiedMs) }),
         hasFailedVerification: verification?.failure !== undefined,
+        isBehind: target.failure !== undefined || isOverdue(target, nowMs),
         isOnSite: machine !== undefined,
       },
     ]
@@ -50,6 +54,7 @@ export function predictRestore(
     (a, b) =>
       Number(a.isOnSite) - Number(b.isOnSite) ||
       Number(a.hasFailedVerification) - Number(b.hasFailedVerification) ||
+      Number(a.isBehind) - Number(b.isBehind) ||
       a.lacks.length + a.excluded.length - (b.lacks.length + b.excluded.length) ||
       a.lossMs - b.lossMs,
   )[0]

@@ -34,7 +34,13 @@ export function* predictLoss(facts: LossFacts, loss: Loss): Generator<undefined,
     if (outcome !== undefined) outcomes.set(service.name, outcome)
     yield undefined
   }
-  yield* addDependents(facts.services, outcomes)
+  const affected = [...outcomes.values()]
+  const down = affected.filter(({ outcome }) => outcome === 'down')
+  yield* addDependents('lacks', down, facts.services, outcomes)
+  const away = affected
+    .filter((each) => pauses(each, loss))
+    .toSorted((a, b) => (b.afterMs ?? 0) - (a.afterMs ?? 0))
+  yield* addDependents('awaits', away, facts.services, outcomes)
   const services = facts.services.flatMap(({ name }) => outcomes.get(name) ?? [])
   const addresses = movedAddresses(after)
   const { keepsQuorum } = after
@@ -58,7 +64,7 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
     facts.machines.map((each) => [each.id, loss.machines.has(each.id) ? asLost(each) : each]),
   )
   const votes = facts.voters.filter((id) => machines.get(id)?.status === 'ready').length
-  const keepsQuorum = votes >= majorityOf(facts.voters.length)
+  const keepsQuorum = loss.keepsQuorum === true || votes >= majorityOf(facts.voters.length)
   const fenced = new Set<string>()
   yield* forEachYielding(facts.fences, ({ unit }) => fenced.add(unit))
   const withFailover = new Set<string>()
@@ -74,9 +80,15 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
 const namesOf = (ids: Iterable<string>, { machines }: Aftermath): string[] =>
   Array.from(ids, (id) => machines.get(id)?.name ?? id).toSorted()
 
-function stops({ unit, machine }: Container, { loss, rehearsal, fenced }: Aftermath): boolean {
-  if (loss.machines.has(machine)) return true
-  if (rehearsal === undefined) return fenced.has(unit)
+const isFencedOff = (unit: string, { keepsQuorum, fenced }: Aftermath): boolean =>
+  !keepsQuorum && fenced.has(unit)
+
+function stops({ unit, machine, standbys }: Container, after: Aftermath): boolean {
+  const { loss, rehearsal } = after
+  if (loss.machines.has(machine) || isFencedOff(unit, after)) return true
+  // It has stopped already, so this loss matters only if it concerns its return.
+  if (standbys !== undefined) return standbys.some((id) => loss.machines.has(id))
+  if (rehearsal === undefined) return false
   // Other removals finish a move that has begun before the loss.
   const kind = rehearsal.removals.get(`${machine}/${unit}`)?.kind
   return kind === 'preempted' || kind === 'obstacle'
@@ -100,7 +112,8 @@ function* outcomeOf(
   const afterMs = largest(replaced.flatMap((unit) => rehearsal?.placedMs.get(unit) ?? []))
   const stopped = [...replaced, ...stranded.map(({ unit }) => unit)]
   const lossMs = largest(stopped.flatMap((unit) => rehearsal?.lossMs.get(unit) ?? []))
-  const outcome = kindOf(serving, replaced.length, lossMs)
+  const isMoved = serving === 0 && replaced.some((unit) => rehearsal?.moved.has(unit))
+  const outcome = isMoved ? 'moves' : kindOf(serving, replaced.length, lossMs)
   const promised = stranded.find(({ unit }) => after.withFailover.has(unit))
   const example = promised ?? stranded[0]
   const brokenPromise = promised ? 'failover' : outcome === 'down' && promiseOf(service)
@@ -152,14 +165,18 @@ function promiseOf({ containers, hasHostName }: ServiceFacts): ServiceOutcome['b
 
 function isReplaced({ unit }: Container, after: Aftermath): boolean {
   const { rehearsal } = after
+  if (isFencedOff(unit, after)) return false
   if (rehearsal === undefined || rehearsal.cluster.unit(unit)?.rules.global) return false
   return rehearsal.machineOf(unit) !== undefined && whyNoStart(unit, after) === undefined
 }
 
 function whyStranded({ unit, machine }: Container, after: Aftermath): Cause {
   const { rehearsal, loss } = after
-  if (rehearsal === undefined) {
-    const effect = loss.machines.has(machine) ? 'nothing starts elsewhere' : 'fencing stops it'
+  if (rehearsal === undefined || isFencedOff(unit, after)) {
+    const effect =
+      after.machines.get(machine)?.status !== 'ready' && !loss.drain
+        ? 'nothing starts elsewhere'
+        : 'fencing stops it'
     return { reason: `without a quorum, ${effect}` }
   }
   if (rehearsal.cluster.unit(unit)?.rules.global) return { reason: 'it is global' }
@@ -218,14 +235,18 @@ function runsOn(machine: string, name: string, after: Aftermath): boolean {
   return runs
 }
 
-/** A container keeps running when its dependency is gone, but it may be of no use. */
+/** A drain starts the replacement first, unless volumes must move. */
+const pauses = ({ outcome }: ServiceOutcome, { drain }: Loss): boolean =>
+  drain === undefined ? outcome === 'restarts' || outcome === 'fails-over' : outcome === 'moves'
+
+/** A container keeps running when its dependency is gone, but it may be of no use. `gone` has the worst first. */
 function* addDependents(
+  field: 'lacks' | 'awaits',
+  gone: readonly ServiceOutcome[],
   services: readonly ServiceFacts[],
   outcomes: Map<string, ServiceOutcome>,
 ): Generator<undefined> {
-  const down = outcomes.values().filter(({ outcome }) => outcome === 'down')
-  const causes = new Map(down.map(({ service }) => [service, service]))
-  if (causes.size === 0) return
+  if (gone.length === 0) return
   const dependents = new Map<string, ServiceFacts[]>()
   yield* forEachYielding(services, (service) => {
     for (const name of service.dependencies) {
@@ -234,22 +255,28 @@ function* addDependents(
       dependents.set(name, known)
     }
   })
-  // The loop also visits the services that it adds.
-  yield* forEachYielding(causes, ([dependency, lacks]) => {
-    for (const { name, containers } of dependents.get(dependency) ?? []) {
-      if (causes.has(name)) continue
-      causes.set(name, lacks)
-      const outcome = outcomes.get(name) ?? {
-        service: name,
-        outcome: 'serves',
-        containers: containers.length,
-        stopped: 0,
-        replaced: 0,
-        to: [],
+  const seen = new Set<string>()
+  for (const { service: cause } of gone) {
+    seen.add(cause)
+    const reached = [cause]
+    // The loop also visits the services that it adds.
+    yield* forEachYielding(reached, (dependency) => {
+      for (const { name, containers } of dependents.get(dependency) ?? []) {
+        if (seen.has(name)) continue
+        seen.add(name)
+        reached.push(name)
+        const outcome = outcomes.get(name) ?? {
+          service: name,
+          outcome: 'serves',
+          containers: containers.length,
+          stopped: 0,
+          replaced: 0,
+          to: [],
+        }
+        if (outcome.outcome !== 'down') outcomes.set(name, { ...outcome, [field]: cause })
       }
-      outcomes.set(name, { ...outcome, lacks })
-    }
-  })
+    })
+  }
 }
 
 /** The leader moves one address after the other, and each choice counts for the next. */

@@ -47,6 +47,8 @@ export class Rehearsal {
   readonly removals = new Map<string, UnplaceReason>()
   /** By unit: why the volumes of its bundle stay on a lost machine. */
   readonly refusals = new Map<string, Cause>()
+  /** The units that stop while a drain moves their volumes. */
+  readonly moved = new Set<string>()
   readonly woken: string[] = []
   readonly cluster: SchedulerState
   readonly #facts: LossFacts
@@ -162,13 +164,14 @@ export class Rehearsal {
     }
     const request = automaticRequest(situation)
     if (request?.kind !== 'move') {
-      this.#refuse(situation, {
-        reason: `volume ${situation.records[0]?.name} stays on the machine`,
-      })
+      const { name = '', machine = '' } = situation.records[0] ?? {}
+      this.#refuse(situation, { reason: `volume ${name} stays on ${this.#nameOf(machine)}` })
       return
     }
     const operation = yield* this.#begin(request, situation)
-    if (operation !== undefined) this.#moveVolumes(situation, operation.to)
+    if (operation === undefined) return
+    this.#moveVolumes(situation, operation.to)
+    for (const { name } of situation.bundle.users) this.moved.add(name)
   }
 
   /** Undefined if the operation is refused. */
@@ -323,6 +326,8 @@ function awaitsFirstCopy(situation: Situation): boolean {
   return set.shortage === undefined && set.standbys.every(isCopying)
 }
 
+const failoverHint = 'give the volume x-failover: true'
+
 function whyNoFailover(situation: Situation): Cause {
   const { name = '', machine = '' } = situation.records[0] ?? {}
   const [set] = situation.sets
@@ -331,11 +336,11 @@ function whyNoFailover(situation: Situation): Cause {
   if (set !== undefined && readyCopies(set, situation).length > 0)
     return {
       reason: `volume ${name} has a copy, but waits for "jangada volume failover ${name}"`,
-      hint: 'x-failover: true',
+      hint: failoverHint,
     }
   const reason =
     set !== undefined && set.policy.copies > 1
       ? `volume ${name} has no complete copy on another machine`
       : `volume ${name} is only on ${situation.machine(machine)?.name ?? machine}`
-  return situation.bundle.policy?.failover ? { reason } : { reason, hint: 'x-failover: true' }
+  return situation.bundle.policy?.failover ? { reason } : { reason, hint: failoverHint }
 }

@@ -34,13 +34,12 @@ export function* findRisks(
   const risks = new Map<string, Risk>()
   for (const { id, name: machine } of suspects.slice(0, affordable)) {
     // No deployment changes the quorum, and its loss would hide all other reasons.
-    const voters = [...ready.keys()].filter((each) => each !== id)
     const loss = {
       machines: new Set([id]),
       blobs: new Set<string>(),
       presenceOn: () => 'present' as const,
     }
-    const { services } = yield* predictLoss({ ...facts, voters }, loss)
+    const { services } = yield* predictLoss(facts, { ...loss, keepsQuorum: true })
     for (const { service, outcome, brokenPromise, isPending, reason, hint } of services) {
       const isOwn = own.has(service)
       const breaksPromise = brokenPromise !== undefined && !isPending

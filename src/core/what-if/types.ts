@@ -5,11 +5,13 @@ import type { HolderInput } from '../network/floating.ts'
 import type { Snapshot } from '../placement/types.ts'
 import type { Situation } from '../volumes/begin.ts'
 
-/** A launched unit on a ready machine. Rows of jobs, one-off containers and units that have ended are left out. */
+/** A launched unit on a ready machine, or with volumes on a lost one. Rows of jobs, one-off containers and units that have ended are left out. */
 export interface Container {
   readonly unit: UnitName
   readonly machine: string
   readonly isServing: boolean
+  /** Only if its machine is lost already: the machines with the copies for which it waits. */
+  readonly standbys?: readonly string[]
 }
 
 export interface ServiceFacts {
@@ -71,4 +73,6 @@ export interface Loss {
   readonly presenceOn: (machine: string, need: LocalNeed) => Presence
   /** The machines are drained before they go off. */
   readonly drain?: Drain
+  /** The quorum is taken for granted. */
+  readonly keepsQuorum?: boolean
 }

@@ -57,8 +57,11 @@ class FencerProcess {
     process.umask(previous)
     writeFileSync(pidFile(socketPath), String(process.pid))
     // Ignore signals from a terminal or a supervisor: the fencer must keep working after its agent has
-    // exited.
-    for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(name, () => undefined)
+    // exited. But one that guards nothing must not hold up the machine's shutdown.
+    for (const name of ['SIGINT', 'SIGHUP'] as const) process.on(name, () => undefined)
+    process.on('SIGTERM', () => {
+      if (this.#state.nextActionMs(kernelMonotonicMs()) === undefined) this.#finish()
+    })
     this.#applyDeadline()
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)

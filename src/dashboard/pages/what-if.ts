@@ -22,7 +22,7 @@ type Answer = NonNullable<WhatIfPage['last']>
 
 const words = {
   bad: 'fails',
-  waiting: 'starts elsewhere',
+  waiting: 'is interrupted',
   good: 'keeps serving',
   off: 'not affected',
 }

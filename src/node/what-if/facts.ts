@@ -87,12 +87,13 @@ function* servicesOf(
 ): Generator<undefined, ServiceFacts[]> {
   const services = new Map<string, ServiceFacts & { readonly containers: Container[] }>()
   const seen = new Set<string>()
-  const add = (unit: string, machine: string): void => {
+  const isReady = (id: string): boolean => machines.get(id)?.status === 'ready'
+  const add = (unit: string, machine: string, standbys?: readonly string[]): void => {
     const record = units.get(unit)
     const key = `${machine}/${unit}`
     if (record?.desired !== 'launched' || record.ended !== undefined || seen.has(key)) return
     const { job, isOneOff, rollout, overlay } = unitFileOf(record)
-    if (job !== undefined || isOneOff || machines.get(machine)?.status !== 'ready') return
+    if (job !== undefined || isOneOff || (!isReady(machine) && standbys === undefined)) return
     seen.add(key)
     const name = serviceOf(unit)
     const service = services.get(name) ?? {
@@ -103,20 +104,27 @@ function* servicesOf(
       ),
       hasHostName: (overlay?.hosts?.length ?? 0) > 0,
     }
-    const state = states.get(key)
+    const state = isReady(machine) ? states.get(key) : undefined
     const isServing =
       state !== undefined && (hasHealthyContainer(state) || isActiveAndHealthy(state))
     // It waits for a dependency, and would do so on any machine.
     if (record.hold !== undefined && !isServing) return
-    service.containers.push({ unit: unitName(unit), machine, isServing })
+    service.containers.push({
+      unit: unitName(unit),
+      machine,
+      isServing,
+      ...(standbys && { standbys }),
+    })
     services.set(name, service)
   }
   yield* forEachYielding(placements, ({ value }) => {
     if (value.ended === undefined) add(value.unit, value.machine)
   })
-  // The units of a locked volume have no placement for a moment.
+  // The units of a volume that is locked or lost have no placement.
   yield* forEachYielding(volumes, ({ name, machine, isLocked }) => {
-    if (isLocked) for (const user of model.bundleOf(name).users) add(user.name, machine)
+    const standbys = isReady(machine) ? undefined : model.situationOf(name).sets[0]?.standbys
+    if (isLocked || standbys)
+      for (const user of model.bundleOf(name).users) add(user.name, machine, standbys)
   })
   yield* forEachYielding(volumes, (volume) => {
     for (const each of scheduledUsersOf(volume.name, model)) services.set(each.name, each)

@@ -40,6 +40,7 @@ t.test(
         excluded: ['cache'],
         verifiedAgoMs: 100,
         hasFailedVerification: false,
+        isBehind: false,
         isOnSite: false,
       },
     )
@@ -57,5 +58,7 @@ t.test(
     t.equal(lossWith(target(800, all, { machine: 'a' })), 900)
     t.equal(lossWith(target(800, all, { verification: { dueMs: 0, failure } })), 900)
     t.equal(lossWith(target(800, ['db'])), 900)
+    t.equal(lossWith(target(800, all, { failure })), 900, 'its repository may be gone')
+    t.equal(lossWith(target(800, all, { dueMs: -7_200_000 })), 900)
   },
 )

@@ -5,6 +5,7 @@
 import t, { type Test } from 'tap'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, rm, rmdir, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -143,8 +144,28 @@ async function stoppableFencer(t: Test) {
   const request = { acknowledgedMs: clock.monotonicMs(), guard: [], drop: [] }
   await agent.send(request)
   const readPid = async (): Promise<number> => Number(await readFile(pidFile(socketFile), 'utf8'))
-  return { agent, agentClock, request, readPid, pid: await readPid() }
+  return { agent, agentClock, request, socketFile, readPid, pid: await readPid() }
 }
+
+t.test('only a fencer that guards a container holds up a shutdown', async (t) => {
+  const { agent, request, socketFile, readPid, pid } = await stoppableFencer(t)
+  const id = randomBytes(32).toString('hex')
+  await agent.send({
+    ...request,
+    guard: [{ id, unit: 'db.service', timeoutMs: 300_000, graceMs: 0 }],
+  })
+  process.kill(pid, 'SIGTERM')
+  for (const _ of [1, 2]) t.match(await agent.send(request), { guarded: 1 })
+  await agent.send({ ...request, drop: [id] })
+  t.equal(await readPid(), pid)
+  process.kill(pid, 'SIGTERM')
+  // After a minute, it would exit anyway.
+  await until(
+    clock,
+    { what: 'the fencer exits', timeoutMs: 50_000 },
+    async () => !existsSync(socketFile) || undefined,
+  )
+})
 
 t.test('a fencer that hangs is replaced', async (t) => {
   const { agent, agentClock, request, readPid, pid } = await stoppableFencer(t)

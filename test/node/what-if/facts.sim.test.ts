@@ -168,3 +168,34 @@ t.test('a service stays down if only its machine has its environment file', asyn
     [[], [], ['m1']],
   )
 })
+
+t.test('a service does not "keep serving" while its database fails over', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, 'VolumeFailoverAfter=30s')
+  const [standby] = await untilCopied(cluster)
+  const rules = `MachineID=${standby!.id}\nDependsOn=db.service:started\nOrderScope=cluster`
+  await startUnit(cluster, 'web.service', unitFile(rules))
+  await cluster.runFor(2000)
+  t.match((await whatIf(cluster, owner.name))?.services, [
+    { outcome: 'fails-over' },
+    { stopped: 0, awaits: 'db.service' },
+  ])
+})
+
+t.test('the only voter takes fenced units along, and a standby the last copy', async (t) => {
+  const cluster = await startWithOneVoter(3)
+  const [m1, m2, m3] = cluster.machines
+  await setMetadata(cluster, m3!, { disk: 'hdd' })
+  const owner = await startWriter(cluster, 'MachineMetadata=disk=hdd\nVolumeFailoverAfter=30s')
+  await untilCopied(cluster)
+  t.match((await whatIf(cluster, `${m1!.name}&drain=copied`))?.services, [
+    { outcome: 'down', reason: /fencing stops it/ },
+  ])
+  t.match(await whatIf(cluster, `${m1!.name}&drain=all&leaves=true`), { survives: true })
+  owner.losePower()
+  await cluster.runFor(5000)
+  t.match(await whatIf(cluster, (owner === m2 ? m3 : m2)!.name), {
+    survives: false,
+    services: [{ outcome: 'down', reason: /no complete copy/ }],
+  })
+})

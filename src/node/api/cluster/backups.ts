@@ -246,6 +246,10 @@ async function resolve(context: ApiContext, source: BackupSource) {
   const place = { url, sealed, ...(machine && { machine }) }
   if (voters.length > 0) return { place, voters, guard: unchanged(ca.key, ca) }
   const name = records.machines.get(machine ?? '')?.name ?? 'its machine'
+  if (records.machines.get(machine ?? '')?.status === 'lost')
+    throw new JangadaError('JGD_BACKUP_TARGET', `${url} is a directory on ${name}, which is lost`, {
+      hint: `bring ${name} back, or use another target`,
+    })
   const hint = 'only voters may see the passphrase; "jangada cluster quorum" lists them'
   throw new JangadaError('JGD_BACKUP_TARGET', `${name} is not a ready voter`, { hint })
 }

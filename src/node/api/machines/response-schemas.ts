@@ -9,8 +9,8 @@ const { Optional } = Type
 const serviceOutcomeSchema = namedSchema('ServiceOutcome', 'What a loss does to a service.', {
   service: string('The name of its template, or of its only unit.'),
   outcome: oneOf(
-    ['serves', 'restarts', 'fails-over', 'down'],
-    '`serves`: a healthy container keeps running. `down`: none does, and none is replaced.',
+    ['serves', 'restarts', 'moves', 'fails-over', 'down'],
+    '`serves`: a healthy container keeps running. `moves`: it stops while a drain moves its volumes. `down`: none runs, and none is replaced.',
   ),
   containers: integer('How many it has now.'),
   stopped: integer('How many of them stop.'),
@@ -22,6 +22,7 @@ const serviceOutcomeSchema = namedSchema('ServiceOutcome', 'What a loss does to 
   hint: Optional(string('What would help.')),
   isPending: Optional(boolean('The cluster is about to remove the reason.')),
   lacks: Optional(string('A service that stays down, and on which this one depends.')),
+  awaits: Optional(string('A service that is away for a while, and on which this one depends.')),
   brokenPromise: Optional(
     oneOf(['failover', 'replicas', 'host-name'], 'What the service has asked for in vain.'),
   ),
@@ -54,7 +55,7 @@ export const siteLossSchema = namedSchema(
   'What is left if all machines are gone for good.',
   {
     survives: boolean(
-      'A backup elsewhere has all data that is not excluded, and no verification has failed.',
+      'A current backup elsewhere has all data that is not excluded, and no verification has failed.',
     ),
     restore: Optional(
       Type.Object(
@@ -68,6 +69,9 @@ export const siteLossSchema = namedSchema(
             integer('The time since a backup of its target was last read back.'),
           ),
           hasFailedVerification: boolean('The last attempt to read a backup back has failed.'),
+          isBehind: boolean(
+            'A later backup has failed, or is overdue. The repository may be gone.',
+          ),
           isOnSite: boolean('The target is a directory on one of the machines.'),
         },
         { description: 'The newest backup of the best target. Absent if there is none.' },

@@ -32,6 +32,9 @@ const whatIfQuery = Type.Object({
         'The machines that fail together: names, ids, or labels as `KEY=VALUE`. By default, each ready machine and each failure domain fails in turn.',
     }),
   ),
+  leaves: Type.Optional(
+    Type.Boolean({ description: 'The machines leave the cluster, and hand their votes over.' }),
+  ),
   drain: Type.Optional(
     Type.Enum(['all', 'copied', 'none'], {
       description:
@@ -73,7 +76,7 @@ export const whatIfRoutes = (context: ApiContext): Route[] => [
 
 async function answer(
   context: ApiContext,
-  { machine: named = [], drain }: Type.Static<typeof whatIfQuery>,
+  { machine: named = [], drain, leaves = false }: Type.Static<typeof whatIfQuery>,
   signal: AbortSignal,
 ): Promise<WhatIfResponse> {
   const slices = new TimeSlices(context.clock)
@@ -86,7 +89,11 @@ async function answer(
   for (const { name, machines } of named.length > 0 ? [together(named, all)] : inTurn(all)) {
     if (signal.aborted) throw new JangadaError('JGD_SHUTTING_DOWN', 'the request has ended')
     const ids = new Set(machines.map(({ id }) => id))
-    const prediction = await predictor.predict({ machines: ids, ...(drain && { drain }) })
+    const prediction = await predictor.predict({
+      keepsQuorum: leaves,
+      machines: ids,
+      ...(drain && { drain }),
+    })
     losses.push({ name, machines: machines.map((each) => each.name), ...prediction })
   }
   return { survives: losses.every(({ survives }) => survives), losses }
@@ -102,8 +109,11 @@ async function answerForSite(context: ApiContext): Promise<SiteLoss> {
     context.clock.wallMs(),
   )
   if (restore === undefined) return { survives: false }
-  const { lacks, isOnSite, hasFailedVerification } = restore
-  return { survives: lacks.length === 0 && !isOnSite && !hasFailedVerification, restore }
+  const { lacks, isOnSite, isBehind, hasFailedVerification } = restore
+  return {
+    survives: lacks.length === 0 && !isOnSite && !isBehind && !hasFailedVerification,
+    restore,
+  }
 }
 
 function together(named: readonly string[], all: readonly MachineRecord[]): Question {
@@ -113,7 +123,7 @@ function together(named: readonly string[], all: readonly MachineRecord[]): Ques
   )
   if (!found.some(({ status }) => status === 'ready'))
     throw new JangadaError('JGD_CONFLICT', `${named.join(' ')} is lost or off already`, {
-      hint: 'for what is down now: jangada status',
+      hint: 'for what is down now, and whether it fails over: jangada ps',
     })
   return { name: named.join(' '), machines: [...new Set(found)] }
 }

@@ -18,7 +18,9 @@ import { defineCall } from '../../wire/calls.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { type KeptLoss, keptLossSchema, WorstLosses } from './worst-losses.ts'
 
-/** The least time from an election, or from the beginning of a round, to the next round. */
+/** The least time from the beginning of a round to the next one. */
+const changedEveryMs = 10_000
+/** The time from an election to the first round, and between the rounds that repeat a broken promise. */
 const roundEveryMs = 60_000
 /** The same without a change or a broken promise. */
 const repeatEveryMs = 300_000
@@ -132,7 +134,7 @@ export class Forecast {
         cause: describeError(error),
       })
     }
-    this.#nextRoundMs = beganMs + roundEveryMs
+    this.#nextRoundMs = beganMs + changedEveryMs
   }
 
   async #round({ version, units }: ForecastInput, beganMs: number): Promise<Round> {

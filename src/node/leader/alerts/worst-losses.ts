@@ -27,7 +27,7 @@ export const keptLossSchema = Type.Object({
       service: Type.String({ description: 'The name of its template, or of its only unit.' }),
       effect: Type.Enum([...effects], {
         description:
-          '`fails`: it stays down, does not fail over, or lacks a dependency. `pauses`: it starts elsewhere.',
+          '`fails`: it stays down, does not fail over, or lacks a dependency. `pauses`: it starts elsewhere, or a dependency does.',
       }),
       text: Type.String({ description: 'The outcome and its reason.' }),
     }),
@@ -38,7 +38,7 @@ export type KeptLoss = Type.Static<typeof keptLossSchema>
 
 function effectOf(service: ServiceOutcome): Effect {
   if (fails(service) || service.lacks !== undefined) return 'fails'
-  return service.outcome === 'serves' ? 'serves' : 'pauses'
+  return service.outcome === 'serves' && service.awaits === undefined ? 'serves' : 'pauses'
 }
 
 interface Candidate {

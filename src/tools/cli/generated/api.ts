@@ -1908,7 +1908,7 @@ export interface KeptLosses {
       services: readonly {
         /** The name of its template, or of its only unit. */
         service: string
-        /** `fails`: it stays down, does not fail over, or lacks a dependency. `pauses`: it starts elsewhere. */
+        /** `fails`: it stays down, does not fail over, or lacks a dependency. `pauses`: it starts elsewhere, or a dependency does. */
         effect: 'fails' | 'pauses' | 'serves'
         /** The outcome and its reason. */
         text: string
@@ -3875,8 +3875,8 @@ export interface ServiceChange {
 export interface ServiceOutcome {
   /** The name of its template, or of its only unit. */
   service: string
-  /** `serves`: a healthy container keeps running. `down`: none does, and none is replaced. */
-  outcome: 'serves' | 'restarts' | 'fails-over' | 'down'
+  /** `serves`: a healthy container keeps running. `moves`: it stops while a drain moves its volumes. `down`: none runs, and none is replaced. */
+  outcome: 'serves' | 'restarts' | 'moves' | 'fails-over' | 'down'
   /** How many it has now. */
   containers: number
   /** How many of them stop. */
@@ -3897,6 +3897,8 @@ export interface ServiceOutcome {
   isPending?: boolean
   /** A service that stays down, and on which this one depends. */
   lacks?: string
+  /** A service that is away for a while, and on which this one depends. */
+  awaits?: string
   /** What the service has asked for in vain. */
   brokenPromise?: 'failover' | 'replicas' | 'host-name'
 }
@@ -4305,7 +4307,7 @@ export interface SilencesResponse {
 
 /** What is left if all machines are gone for good. */
 export interface SiteLoss {
-  /** A backup elsewhere has all data that is not excluded, and no verification has failed. */
+  /** A current backup elsewhere has all data that is not excluded, and no verification has failed. */
   survives: boolean
   /** The newest backup of the best target. Absent if there is none. */
   restore?: {
@@ -4319,6 +4321,8 @@ export interface SiteLoss {
     verifiedAgoMs?: number
     /** The last attempt to read a backup back has failed. */
     hasFailedVerification: boolean
+    /** A later backup has failed, or is overdue. The repository may be gone. */
+    isBehind: boolean
     /** The target is a directory on one of the machines. */
     isOnSite: boolean
   }
@@ -5762,6 +5766,8 @@ export abstract class Operations {
        * @maxItems 64
        */
       machine?: readonly string[]
+      /** The machines leave the cluster, and hand their votes over. */
+      leaves?: boolean
       /** The machines are drained first, and these volumes move. `copied` are those with a standby copy. */
       drain?: 'all' | 'copied' | 'none'
     }>,

@@ -45,7 +45,7 @@ export async function requestDrain(
 ): Promise<Drain> {
   const { deadline: deadlineMs, 'keep-volumes': keepsVolumes = false } = args
   const volumes = keepsVolumes ? 'none' : 'all'
-  await printPrediction(args, { machine: [machine], drain: volumes }, { leaves })
+  await printPrediction(args, { machine: [machine], drain: volumes, leaves })
   const restarting = keepsVolumes ? [] : await announceMoves(args, machine)
   const { id, name } = await openNode(args).drainMachine(machine, {
     volumes,

@@ -69,14 +69,21 @@ async function printSiteLoss(args: GlobalArguments): Promise<void> {
 
 function siteLines({ survives, restore }: SiteLoss): string[] {
   if (restore === undefined)
-    return ['There is no backup, so all data would be lost.', 'next: jangada docs backup']
-  const { lossMs, lacks, excluded, verifiedAgoMs, hasFailedVerification, isOnSite } = restore
+    return [
+      'There is no backup, so all data would be lost.',
+      'next: jangada backup add URL, if there is no target; then: jangada backup run',
+    ]
+  const { lossMs, lacks, excluded, verifiedAgoMs, hasFailedVerification, isBehind, isOnSite } =
+    restore
   const lines = [`A restore would lose the changes of the last ${durationText(lossMs)}.`]
   if (lacks.length > 0) lines.push(`The backup lacks ${lacks.join(', ')}.`)
-  if (excluded.length > 0) lines.push(`It leaves out ${excluded.join(', ')} on purpose.`)
+  if (excluded.length > 0) lines.push(`The backup leaves out ${excluded.join(', ')} on purpose.`)
   if (isOnSite)
-    lines.push('It is in a directory of one of the machines, and may be lost with them.')
-  if (hasFailedVerification) lines.push('The last attempt to read it back has failed.')
+    lines.push(
+      'The backup is in a directory of one of the machines, and may be lost with them. Add a target elsewhere.',
+    )
+  if (isBehind) lines.push('A later backup has failed, or is overdue.')
+  if (hasFailedVerification) lines.push('The last attempt to read the backup back has failed.')
   else if (verifiedAgoMs === undefined) lines.push('No backup has been read back yet.')
   else lines.push(`A backup was last read back ${durationText(verifiedAgoMs)} ago.`)
   return survives ? lines : [...lines, 'next: jangada backup ls']
@@ -88,8 +95,11 @@ function siteLines({ survives, restore }: SiteLoss): string[] {
  */
 export async function printPrediction(
   args: GlobalArguments,
-  query: { readonly machine?: string[]; readonly drain?: 'all' | 'copied' | 'none' },
-  { leaves = false } = {},
+  query: {
+    readonly machine?: string[]
+    readonly drain?: 'all' | 'copied' | 'none'
+    readonly leaves?: boolean
+  },
 ): Promise<void> {
   if (args.json) return
   const response = await openNode(args)
@@ -97,13 +107,12 @@ export async function printPrediction(
     .catch((error: unknown) => {
       if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
     })
-  for (const predicted of response?.losses ?? []) {
-    // A machine that leaves hands its vote over.
-    const loss = leaves ? { ...predicted, keepsQuorum: true } : predicted
+  for (const loss of response?.losses ?? []) {
     if (loss.keepsQuorum && loss.services.length + loss.addresses.length === 0) continue
     const title = `Without ${listNames(loss.machines)}:`
     if (query.machine === undefined) {
-      if (!loss.survives) args.environment.stderr([`${title} ${summarize(loss)}`])
+      if (!loss.survives || loss.services.some(({ outcome }) => outcome === 'moves'))
+        args.environment.stderr([`${title} ${summarize(loss)}`])
       continue
     }
     const lines = loss.services.map((each) => `  ${each.service} ${describeService(each)}`)
@@ -138,6 +147,10 @@ function summarize({ survives, keepsQuorum, services, addresses }: Loss): string
     ...listed('stays down', down),
     ...listed('does not fail over', partly),
     ...listed('fails over', failingOver),
+    ...listed(
+      'stops while its volumes move',
+      services.filter(({ outcome }) => outcome === 'moves'),
+    ),
     ...addresses.flatMap(({ address, to }) => (to ? [] : `no machine takes ${address}`)),
   ].join('; ')
 }
