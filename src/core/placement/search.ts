@@ -5,6 +5,7 @@
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
+import { drainingMachinesFor } from './constraints/group.ts'
 import { obstacleForWholeGroup } from './constraints/list.ts'
 import { BitSet } from './index/bit-set.ts'
 import { rankingFor, acceptsFirstFit } from './ranking.ts'
@@ -74,13 +75,12 @@ function readyAmong(ids: Iterable<MachineId>, { machines }: SchedulerState): Mac
  * The machines that the unit's `Group=` is on. Undefined if the unit has no group, or if the group has no machine yet
  * and this unit can choose one.
  */
-function homesOfGroup(
-  { rules: { group }, endedOnMachine }: SchedulerUnit,
-  cluster: SchedulerState,
-): MachineState[] | undefined {
+function homesOfGroup(unit: SchedulerUnit, cluster: SchedulerState): MachineState[] | undefined {
+  const { group } = unit.rules
   if (group === undefined) return undefined
   const homes = cluster.groups.homesOf(group)
-  if (homes.length === 0 && endedOnMachine === undefined) return undefined
+  if (homes.length === 0)
+    return unit.endedOnMachine === undefined ? undefined : drainingMachinesFor(unit, group, cluster)
   return homes.flatMap((id) => cluster.machines.get(id) ?? [])
 }
 

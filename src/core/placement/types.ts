@@ -12,9 +12,11 @@ export interface SchedulerMachine {
   readonly status: 'ready' | 'lost'
   /**
    * `replacing`: no unit is placed there, and each unit leaves once its replacement runs elsewhere. `now`:
-   * units leave immediately. Global units stay. For the instances of jobs, see `drainFor`.
+   * units leave immediately. Global units stay. `constraints/drain.ts` has the exceptions.
    */
   readonly drain: 'none' | 'replacing' | 'now'
+  /** The deadline has passed by the wall clock. A new leader counts it down again, but restarts no unit there. */
+  readonly isDrainOverdue?: true
   /** The drain no longer waits for the instances of jobs to finish. They move like other units. */
   readonly movesJobInstances?: true
   /** `switchingOff`: the machine is ready, but gets no units. `off` and `waking`: its status is `lost`. */
@@ -57,6 +59,8 @@ export interface SchedulerUnit {
   readonly wanted: boolean
   /** The unit is not wanted only because an operation has locked this volume (`core/volumes`). */
   readonly lockedVolume?: string
+  /** Only in a question to `Explainer`: the unit's volumes would be on whichever machine it gets. */
+  readonly bringsVolumes?: true
   readonly rules: PlacementRules
   readonly needs: Needs
   /** The unit runs a part of a batch job. It ends by itself, and a move discards its work. */

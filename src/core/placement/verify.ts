@@ -123,6 +123,7 @@ function* placementViolations(
       replacesRelation,
       leaving: [],
       isVolumeElsewhere: () => false,
+      isVolumeHere: () => false,
     }
     for (const unit of machineUnits) {
       violations.push(...violationsAt(contents, unit, { isNew: false }))
@@ -185,6 +186,7 @@ function* planViolations(
       units: [...put(unitsByMachine, machine.id, unit).values()],
       leaving: leaving.othersOn(unit, machine.id),
       isVolumeElsewhere: (volume) => volumes.isElsewhere(volume, machine.id),
+      isVolumeHere: (volume) => volumes.machinesOf(volume).has(machine.id),
       group: groups.contentsFor(unit, (volume) => volumes.isElsewhere(volume, machine.id)),
     }
     violations.push(...violationsAt(contents, unit, { isNew: true }))
@@ -367,12 +369,17 @@ class VolumeLocations {
 
   /** Whether the volume exists, but not on `machine`, so that it would be created a second time there. */
   isElsewhere(name: string, machine: MachineId): boolean {
+    const where = this.machinesOf(name)
+    return where.size > 0 && !where.has(machine)
+  }
+
+  machinesOf(name: string): ReadonlySet<string> {
     const pendingUnits = this.#pending
       .entries()
       .filter(([, { needs }]) => needs.volumes?.includes(name))
     const where = new Set<string>(this.#existing.get(name))
     for (const [key] of pendingUnits) where.add(key.slice(0, key.indexOf('/')))
-    return where.size > 0 && !where.has(machine)
+    return where
   }
 }
 
@@ -417,11 +424,13 @@ class GroupLocations {
   ): GroupContents | undefined {
     if (group === undefined) return undefined
     const members = this.#members.get(group) ?? []
+    const volumes = members.flatMap(({ needs }) => needs.volumes ?? [])
     return {
       homes: new Set(members.flatMap(({ name }) => [...(this.#staysOn.get(name) ?? [])])),
-      volumeElsewhere: members
-        .flatMap(({ needs }) => needs.volumes ?? [])
-        .find((volume) => this.recordedVolumes.has(volume) && isVolumeElsewhere(volume)),
+      volumes,
+      volumeElsewhere: volumes.find(
+        (volume) => this.recordedVolumes.has(volume) && isVolumeElsewhere(volume),
+      ),
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Decides whether an operation on a bundle may begin, and on which machine its data ends up. */
 import { JangadaError } from '../../base/errors.ts'
 import { isFlapping, totalLostMs } from '../../base/machines/losses.ts'
-import { conditionOf } from '../../base/machines/status.ts'
+import { conditionOf, rebootMsMax } from '../../base/machines/status.ts'
 import type { VolumeLoss, VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
@@ -10,7 +10,9 @@ import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
 import { losesData } from './next-step.ts'
 import {
+  copyOn,
   hasBrokenPool,
+  lacksRoom,
   lastRoundOf,
   lossOf,
   type Machines,
@@ -36,6 +38,16 @@ export type OperationRequest = { readonly volume: string; readonly backupTask?: 
 export interface Candidate {
   readonly machine: string
   readonly refusal: string | undefined
+  /** The drain is the only reason for the refusal, so the machine is the last resort of a failover. */
+  readonly isOnlyDrained?: true
+}
+
+/** The reboot that a turn has recorded (`core/upgrade/turn.ts`). It is over when the machine has another boot id. */
+export interface PlannedReboot {
+  readonly machine: string
+  readonly bootId: string
+  /** False while its upgrade or rolling reboot is paused or has failed. */
+  readonly isRunning: boolean
 }
 
 export interface Situation extends Machines {
@@ -48,6 +60,8 @@ export interface Situation extends Machines {
   readonly elsewhere?: string | undefined
   /** The operation that is replacing the live data on the volumes' machine. */
   readonly installation?: VolumeOperation | undefined
+  /** Only for the leader's own operations. An operator's request overrides it. */
+  readonly reboot?: PlannedReboot | undefined
 }
 
 export type NewOperation = Omit<VolumeOperation, 'v' | 'id' | 'phase' | 'startedMs' | 'sinceMs'>
@@ -149,7 +163,11 @@ export function newOperation(
   const owner = records[0]?.machine
   const to =
     owner === undefined || changesMachine(request, situation)
-      ? chooseTarget(request, situation, policy ? needingPool(candidates, situation) : candidates)
+      ? chooseTarget(
+          request,
+          situation,
+          policy ? needingPool(request, candidates, situation) : candidates,
+        )
       : owner
   const outlastsLosses = kind === 'move' && keepsSet && ownerFlaps(whole, situation)
   return {
@@ -246,10 +264,24 @@ function requireSnapshots(
   )
 }
 
-const needingPool = (candidates: readonly Candidate[], { machine }: Machines): Candidate[] =>
-  candidates.map((each) =>
-    takesData(machine(each.machine)) ? each : { ...each, refusal: 'the pool cannot be written' },
-  )
+function needingPool(
+  request: OperationRequest,
+  candidates: readonly Candidate[],
+  situation: Situation,
+): Candidate[] {
+  // A failover copies nothing, and an operator who names a machine may have made room there.
+  const copied = request.kind === 'move' && request.to === undefined ? situation.sets : []
+  return candidates.map((each) => {
+    const { machine } = each
+    if (!takesData(situation.machine(machine)))
+      return { machine, refusal: 'the pool cannot be written' }
+    const isFull = copied.some(({ id }) => lacksRoom(situation, machine, id))
+    return isFull ? { machine, refusal: 'the pool has no room for the copy' } : each
+  })
+}
+
+const isRebooting = (id: string, { reboot, machine }: Situation): boolean =>
+  reboot?.machine === id && reboot.bootId === machine(id)?.bootId
 
 /** While the machines reboot in turn, the standby that has come back last will not have to pass the volumes on. */
 function rebootedFirst(holders: Candidate[], { records, machine }: Situation): Candidate[] {
@@ -296,17 +328,39 @@ function chooseTarget(
     const where = named === undefined ? 'a ready machine' : nameOf(situation, named)
     throw failoverRefused(`volume ${request.volume} has no complete copy on ${where}`)
   }
-  const best = options.find(({ refusal }) => refusal === undefined)
+  const best =
+    request.kind === 'failover'
+      ? chooseStandby(request, situation, options)
+      : options.find(({ refusal }) => refusal === undefined)
   if (best === undefined) {
     const [first] = options
     if (first !== undefined)
       throw refuse(`on ${nameOf(situation, first.machine)}, ${first.refusal}`)
     throw refuse(named === undefined ? 'there is no other machine' : 'it is there already')
   }
-  const snapshot = copies.find(({ machine }) => machine === best.machine)?.snapshot
-  if (request.kind === 'failover' && snapshot !== undefined)
-    requireSmallLoss(request, situation, snapshot)
   return best.machine
+}
+
+/** Undefined if all are refused. Throws if each of the others would lose too much. */
+function chooseStandby(
+  request: Extract<OperationRequest, { kind: 'failover' }>,
+  situation: Situation,
+  standbys: readonly Candidate[],
+): Candidate | undefined {
+  const goesDown = (id: string) => isRebooting(id, situation) && situation.reboot?.isRunning
+  const usable = [
+    ...standbys.filter(({ refusal }) => refusal === undefined),
+    ...standbys.filter(({ machine, isOnlyDrained }) => isOnlyDrained && !goesDown(machine)),
+  ]
+  let firstRefusal: JangadaError | undefined
+  for (const standby of usable) {
+    const snapshot = copyOn(situation, standby.machine, situation.sets[0]?.id ?? '') ?? ''
+    const refusal = lossRefusalOf(request, situation, snapshot)
+    if (refusal === undefined) return standby
+    firstRefusal ??= refusal
+  }
+  if (firstRefusal !== undefined) throw firstRefusal
+  return undefined
 }
 
 export const isUnfenced = ({ volumes, rules, onlyReadsVolumes }: VolumeUser): boolean =>
@@ -364,15 +418,25 @@ export function bundleLoss(situation: Situation, snapshot: string): VolumeLoss {
   return { ...loss, lossMs: lastRound === 'complete' ? 0 : loss.lossMs, lastRound }
 }
 
-function requireSmallLoss(
+function lossRefusalOf(
   { volume, maxLossMs = Infinity }: Extract<OperationRequest, { kind: 'failover' }>,
   situation: Situation,
   snapshot: string,
-): void {
-  const { lossMs } = bundleLoss(situation, snapshot)
-  if (lossMs <= maxLossMs) return
+): JangadaError | undefined {
+  const { lossMs, lastRound } = bundleLoss(situation, snapshot)
+  const owner = situation.machine(situation.records[0]?.machine ?? '')
+  const isExpectedBack =
+    owner?.status === 'lost' &&
+    isRebooting(owner.id, situation) &&
+    situation.nowMs - owner.statusSinceMs < rebootMsMax
+  if (isExpectedBack && lastRound !== 'complete')
+    return failoverRefused(
+      `${owner.name} reboots as planned, and a failover of volume ${volume} would lose writes`,
+      `wait for it, or accept the loss with "jangada volume failover ${volume}"`,
+    )
+  if (lossMs <= maxLossMs) return undefined
   const [loss, limit] = [lossMs, maxLossMs].map((ms) => `${Math.ceil(ms / 1000)} s`)
-  throw failoverRefused(
+  return failoverRefused(
     `a failover of volume ${volume} would lose the writes of ${loss}, and its limit is ${limit}`,
     `bring its machine back, or accept the loss with "jangada volume failover ${volume}"`,
   )
@@ -401,7 +465,7 @@ export function awaitedVolumes({ bundle, records, sets, machine }: Situation): V
 }
 
 /** Since when the owner cannot serve the volumes in its pool; Infinity if it can. */
-function failedSinceMs(owner: MachineRecord): number {
+export function failedSinceMs(owner: MachineRecord): number {
   const lostMs = owner.status === 'ready' ? Infinity : owner.statusSinceMs
   if (!hasBrokenPool(owner)) return lostMs
   return Math.min(lostMs, conditionOf(owner, 'PoolUnwritable')?.sinceMs ?? Infinity)

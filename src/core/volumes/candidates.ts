@@ -1,6 +1,7 @@
 /** Finds the machines to which a bundle may go. */
 import type { MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
+import { isBeforeDeadline } from '../placement/constraints/drain.ts'
 import type { Explainer } from '../placement/explain.ts'
 import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
 import type { Candidate, Situation } from './begin.ts'
@@ -33,9 +34,10 @@ export function* candidatesIn(
   for (const { name, needs, rules } of moving) {
     yield undefined
     // Each unit stands for all: it needs the capacity of all, and nothing holds it where it is.
-    const unit = {
+    const unit: SchedulerUnit = {
       name,
       wanted: true,
+      bringsVolumes: true,
       needs: { ...needs, ...total },
       rules: { ...rules, group: undefined, machineOf: [] },
     }
@@ -47,15 +49,20 @@ export function* candidatesIn(
       )
     }
   }
-  for (const { id, status, drain } of snapshot.machines) {
+  const labelRefusal = labelRefusalOf(bundle, records)
+  const onlyDrained = new Set<string>()
+  for (const machine of snapshot.machines) {
+    const { id, status, drain, power } = machine
     const hasDisk = recordOf(id)?.durable === true
+    const mayTakeOver = isBeforeDeadline(machine) && status === 'ready' && hasDisk && !power
+    if (mayTakeOver && !refusals.get(id) && !labelRefusal(recordOf(id))) onlyDrained.add(id)
     const state = status !== 'ready' ? 'is not ready' : drain !== 'none' ? 'is drained' : undefined
     const problem = state ?? (hasDisk ? undefined : 'has no disk')
     refusals.set(id, problem === undefined ? refusals.get(id) : `the machine ${problem}`)
   }
-  const labelRefusal = labelRefusalOf(bundle, records)
   return [...refusals].map(([machine, refusal]) => ({
     machine,
     refusal: refusal ?? labelRefusal(recordOf(machine)),
+    ...(onlyDrained.has(machine) && { isOnlyDrained: true }),
   }))
 }

@@ -244,12 +244,12 @@ export class Agent {
   readonly pullImage: Images['pull'] = (reference, options) =>
     this.#imageGc.pull(reference, options)
 
-  /** Gets the image of a unit that may come to this machine. Never rejects. */
+  /** Gets the image of a unit that may come to this machine. Never rejects, but resolves with the cause of a failure. */
   readonly fetchImage = async (
     image: string,
     signal: AbortSignal,
     pin?: PinnedImage,
-  ): Promise<void> => {
+  ): Promise<string | undefined> => {
     const { containers, copyImage, log } = this.#options
     const options = { limits: pullLimits, signal, onProgress: () => {} }
     const copy = () =>
@@ -264,8 +264,11 @@ export class Agent {
         if ((await pins.findPinned(pin, image)) === undefined) await pins.fetch(pin, copy, pull)
       } else if ((await containers.imageId(image)) === undefined && !(await copy()))
         await pull(image)
+      return undefined
     } catch (error) {
-      log.info('cannot fetch an image in advance', { image, cause: describeError(error) })
+      const cause = describeError(error)
+      log.info('cannot fetch an image in advance', { image, cause })
+      return cause
     }
   }
 

@@ -242,9 +242,7 @@ export class SchedulerInput {
     const record = this.#records.machine(id)
     const previous = this.#machines.get(id)
     const machine =
-      record === undefined || record.status === 'left'
-        ? undefined
-        : toSchedulerMachine(record, (deadline) => this.#drainLeftMs(record, deadline, wallMs))
+      record === undefined || record.status === 'left' ? undefined : this.#toMachine(record, wallMs)
     if (isSame(previous, machine)) return
     if (machine === undefined) {
       this.#machines.delete(id)
@@ -258,6 +256,15 @@ export class SchedulerInput {
     }
     for (const unit of this.unitsOn(id))
       this.#changed.placements.add(placementKeyOf({ machine: id, unit }))
+  }
+
+  #toMachine(record: MachineRecord, wallMs: number): SchedulerMachine {
+    const machine = toSchedulerMachine(record, (deadline) =>
+      this.#drainLeftMs(record, deadline, wallMs),
+    )
+    const isOverdue =
+      machine.drain === 'replacing' && (record.drain?.deadlineMs ?? Infinity) <= wallMs
+    return isOverdue ? { ...machine, isDrainOverdue: true } : machine
   }
 
   #drainLeftMs(record: MachineRecord, deadline: DrainDeadline, wallMs: number): number {

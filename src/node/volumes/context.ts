@@ -22,8 +22,12 @@ export interface VolumeAgentOptions {
     isRestrictedWorker(peer: PeerIdentity): boolean
   }
   readonly data: VolumeStore
-  /** Gets a container image if the machine lacks it. Never rejects: the unit's start tries again. */
-  readonly fetchImage: (image: string, signal: AbortSignal, pin?: PinnedImage) => Promise<void>
+  /** Gets a container image if the machine lacks it. Never rejects, but resolves with the cause of a failure. */
+  readonly fetchImage: (
+    image: string,
+    signal: AbortSignal,
+    pin?: PinnedImage,
+  ) => Promise<string | undefined>
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log

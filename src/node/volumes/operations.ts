@@ -20,6 +20,7 @@ import {
   automaticRequest,
   type Candidate,
   changesMachine,
+  failedSinceMs,
   newOperation,
   type OperationRequest,
   type Situation,
@@ -34,6 +35,7 @@ import {
 } from '../../core/volumes/bundles.ts'
 import { candidatesIn } from '../../core/volumes/candidates.ts'
 import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
+import { readyCopies } from '../../core/volumes/standbys.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
@@ -119,7 +121,7 @@ export class VolumeModel {
   constructor(
     records: VolumeRecords,
     bundles: ReadonlyMap<string, Bundle>,
-    { machine, nowMs }: Pick<Situation, 'machine' | 'nowMs'>,
+    { machine, nowMs, reboot }: Pick<Situation, 'machine' | 'nowMs' | 'reboot'>,
   ) {
     this.records = records
     this.#bundles = bundles
@@ -129,7 +131,13 @@ export class VolumeModel {
     )
     this.#installations = records.operations.map(({ value }) => value).filter(installsInPlace)
     const reports = new Map(records.reports.map(({ value }) => [value.machine, value]))
-    this.machines = { machine, nowMs, report: (id) => reports.get(id), domainOf: failureDomain }
+    this.machines = {
+      machine,
+      nowMs,
+      reboot,
+      report: (id) => reports.get(id),
+      domainOf: failureDomain,
+    }
   }
 
   bundleOf(volume: string): Bundle {
@@ -171,6 +179,23 @@ export class VolumeModel {
     )
     const isDue = (name: string) => automaticRequest(this.situationOf(name))?.kind === 'move'
     return open?.volumes[0] ?? owned.find((name) => !failed.has(name) && isDue(name))
+  }
+
+  /** A volume whose policy may soon fail over to this standby. A failover that was refused or has failed is left out. */
+  findAwaitedFailover(standby: string): string | undefined {
+    const failures = this.records.operations.flatMap(({ value }) =>
+      value.kind === 'failover' && value.error ? value : [],
+    )
+    for (const { value: set } of this.records.sets) {
+      const owner = this.machines.machine(set.owner)
+      const failedMs = owner && set.policy.failover ? failedSinceMs(owner) : Infinity
+      if (failedMs === Infinity) continue
+      const [volume = ''] = set.volumes
+      if (failures.some((each) => each.sinceMs >= failedMs && each.volumes.includes(volume)))
+        continue
+      if (readyCopies(set, this.machines).some(({ machine }) => machine === standby)) return volume
+    }
+    return undefined
   }
 }
 

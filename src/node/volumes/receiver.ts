@@ -10,6 +10,7 @@ import {
   type VolumeOperation,
   type VolumeSet,
 } from '../../core/records/schemas/volume.ts'
+import { isImageReference } from '../../core/units/docker/run.ts'
 import { parseSnapshotId } from '../../core/volumes/snapshots.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Bytes, VolumeDescription } from '../../ports/engine/volume-store.ts'
@@ -166,8 +167,18 @@ export class VolumeReceiver {
     if (totalBytes > 0) progress.totalBytes = totalBytes
     await this.reserve(operation.policy !== undefined, totalBytes)
     const images = from === to ? [] : operation.images
-    for (const { name, pin } of imagesToFetch(images, set))
-      await fetchImage(name, progress.signal, pin)
+    for (const { name, pin } of imagesToFetch(images, set)) {
+      const cause = await fetchImage(name, progress.signal, pin)
+      // After other operations, the unit's start tries again. Only that start expands variables in the name.
+      if (cause !== undefined && kind === 'move' && operation.isAutomatic && isImageReference(name))
+        throw new JangadaError(
+          'JGD_IMAGE_PULL',
+          `the new machine cannot get the image ${name}: ${cause}`,
+          {
+            hint: `provide the image, or move without it: jangada volume move ${volumes[0]}`,
+          },
+        )
+    }
     if (imported.length > 0) await this.#awaitUploads(operation, progress)
     if (set !== undefined) await this.#catchUp(operation, set, progress)
   }

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { rebootMsMax } from '../../../src/base/machines/status.ts'
 import {
   automaticRequest,
   bundleLoss,
@@ -186,4 +187,39 @@ t.test('the leader begins what a policy or a drain asks for', async (t) => {
   t.equal(kind({ ...drained(), reports: {} }), undefined)
   t.equal(kind({ ...drained('all'), sets: [] }), 'move')
   t.equal(kind(drained('none')), undefined)
+})
+
+t.test('a move avoids a standby that lacks room, unless it is named', async (t) => {
+  const reports = { [b]: { ...copy(1), noRoomFor: [setId] } }
+  t.equal(begin(move, { reports }).to, d)
+  t.equal(begin({ ...move, to: b }, { reports }).to, b)
+  t.equal(begin(failover, { ...ownerLost, reports }).to, b)
+})
+
+const rebootOf = (machine: string) => ({
+  machine,
+  bootId: situation().machine(machine)!.bootId,
+  isRunning: true,
+})
+
+t.test('a draining standby is the last resort, until it is told to reboot', async (t) => {
+  const reports = { [b]: copy(6000), [c]: copy(90_000) }
+  const both = situation({ ...ownerLost, sets: [set({ standbys: [b, c] })], reports })
+  const candidates = [
+    { machine: b, refusal: 'the machine is drained', isOnlyDrained: true },
+    { machine: c, refusal: undefined },
+  ] as const
+  const limited = { ...failover, maxLossMs: 60_000 }
+  t.equal(newOperation(failover, both, candidates).to, c)
+  t.equal(newOperation(limited, both, candidates).to, b)
+  t.throws(() => newOperation(limited, { ...both, reboot: rebootOf(b) }, candidates), /its limit/)
+})
+
+t.test('a failover that loses writes waits for a planned reboot, but not forever', async (t) => {
+  const after = (ms: number) => ({
+    ...situation({ machines: { [a]: lost(ms) } }),
+    reboot: rebootOf(a),
+  })
+  t.throws(() => newOperation(failover, after(5000), anyMachine), /reboots as planned/)
+  t.equal(newOperation(failover, after(rebootMsMax), anyMachine).to, b)
 })

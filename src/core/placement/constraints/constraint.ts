@@ -94,6 +94,8 @@ export interface MachineContents {
   readonly leaving: readonly ReservingUnit[]
   /** Whether the volume exists only on other machines. Always false unless the unit is newly placed. */
   readonly isVolumeElsewhere: (volume: string) => boolean
+  /** Whether the volume exists on this machine. Always false unless the unit is newly placed. */
+  readonly isVolumeHere: (volume: string) => boolean
   /** The unit's group just before the unit is placed. Undefined unless a unit with `Group=` is newly placed. */
   readonly group?: GroupContents | undefined
 }
@@ -101,6 +103,7 @@ export interface MachineContents {
 export interface GroupContents {
   /** The machines on which units of the group can stay. Units that have ended do not count. */
   readonly homes: ReadonlySet<MachineId>
+  readonly volumes: readonly string[]
   /** One of the group's volumes that exists only on other machines. */
   readonly volumeElsewhere: string | undefined
 }

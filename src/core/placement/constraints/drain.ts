@@ -1,18 +1,73 @@
 /**
- * No unit is placed on a machine that is being drained. `drainFor` says when the machine's existing
+ * No unit is placed on a machine that is being drained, unless a volume ties it to that machine: the drain would let
+ * such a unit stay, so it may also start there, for example after a backup. `drainFor` says when the machine's existing
  * units leave.
  */
+import type { UnitName } from '../../../base/ids.ts'
+import type { MachineState, SchedulerView } from '../scheduler-view.ts'
 import type { SchedulerMachine, SchedulerUnit } from '../types.ts'
-import type { Constraint } from './constraint.ts'
+import type { Constraint, MachineContents } from './constraint.ts'
 
 export const drain: Constraint<{ readonly kind: 'draining' }> = {
   enforced: 'atPlacement',
   titles: { draining: 'being drained' },
-  findObstacle: (_, { machine }) => (machine.drain === 'none' ? undefined : { kind: 'draining' }),
+  findObstacle: (unit, state, cluster) =>
+    state.machine.drain === 'none' || mayStartInDrain(unit, state, cluster)
+      ? undefined
+      : { kind: 'draining' },
   describe: () => 'the machine is being drained',
   remedy: (_, { machine }) => `jangada machine undrain ${machine}`,
-  findViolation: (_, { machine }) =>
-    machine.drain === 'none' ? undefined : 'the machine is being drained',
+  findViolation(unit, contents) {
+    if (contents.machine.drain === 'none') return undefined
+    const mayStart = isBeforeDeadline(contents.machine) && !unit.rules.global && !unit.isJobInstance
+    return mayStart && needsVolumeIn(unit, contents) ? undefined : 'the machine is being drained'
+  },
+}
+
+export const isBeforeDeadline = (machine: SchedulerMachine): boolean =>
+  machine.drain === 'replacing' && machine.isDrainOverdue !== true
+
+/** A job's instances do not start, because the move of their volume would wait for each of them. */
+export function mayStartInDrain(
+  unit: SchedulerUnit,
+  { machine, units }: MachineState,
+  cluster: SchedulerView,
+): boolean {
+  if (!isBeforeDeadline(machine) || unit.rules.global || unit.isJobInstance) return false
+  if (unit.bringsVolumes) return true
+  for (const id of cluster.machinesOf(unit.name))
+    if (cluster.machines.get(id)?.machine.status === 'ready') return false
+  const { group } = unit.rules
+  const members =
+    group === undefined
+      ? []
+      : [...cluster.groups.membersOf(group), ...cluster.groups.unloadedWithVolumes(group)]
+  const isOnlyHere = (volume: string): boolean => {
+    const holders = cluster.volumes.holdersOf(volume)
+    return holders.size === 1 && holders.has(machine.id)
+  }
+  const followed = new Set([unit])
+  for (const { rules } of followed) {
+    for (const name of rules.machineOf) {
+      const peer = units.get(name as UnitName)
+      if (peer !== undefined && !peer.rules.global) followed.add(peer)
+    }
+  }
+  return [...followed, ...members].some(({ needs }) => needs.volumes?.some(isOnlyHere))
+}
+
+/** Whether the unit, its group or a unit that it follows has a volume on the machine. */
+function needsVolumeIn(
+  unit: SchedulerUnit,
+  { units, group, isVolumeHere }: MachineContents,
+): boolean {
+  const followed = new Set([unit])
+  for (const { rules, needs } of followed) {
+    if (needs.volumes?.some(isVolumeHere)) return true
+    for (const other of units)
+      if (rules.machineOf.includes(other.name) && !other.rules.global) followed.add(other)
+  }
+  return group?.volumes.some(isVolumeHere) === true
 }
 
 /**

@@ -15,6 +15,7 @@ import type { MachineState, SchedulerView } from '../scheduler-view.ts'
 import type { SchedulerUnit } from '../types.ts'
 import { capacity, type CapacityObstacle, capacityObstacle } from './capacity.ts'
 import type { Constraint } from './constraint.ts'
+import { mayStartInDrain } from './drain.ts'
 import { volumes } from './volumes.ts'
 
 interface OtherObstacle {
@@ -52,7 +53,10 @@ export function groupConstraint(
       if (group === undefined) return undefined
       const homes = cluster.groups.homesOf(group)
       if (homes.includes(state.machine.id)) return undefined
-      if (homes.length > 0 || unit.endedOnMachine !== undefined) {
+      const waitsForOthers =
+        unit.endedOnMachine !== undefined &&
+        !drainingMachinesFor(unit, group, cluster).includes(state)
+      if (homes.length > 0 || waitsForOthers) {
         return { kind: 'groupElsewhere', group, home: homes[0] }
       }
       return wholeGroupObstacle(memberRules, unit, state, cluster)
@@ -83,6 +87,22 @@ export function groupConstraint(
       return group.volumeElsewhere && `${group.volumeElsewhere} of its group is on another machine`
     },
   }
+}
+
+/** A group that a volume ties to a draining machine has no home. A unit that has ended joins the others there. */
+export function drainingMachinesFor(
+  unit: SchedulerUnit,
+  group: string,
+  cluster: SchedulerView,
+): MachineState[] {
+  const ids = cluster.groups
+    .membersOf(group)
+    .flatMap((each) =>
+      each.endedOnMachine === undefined ? [...cluster.machinesOf(each.name)] : [],
+    )
+  return [...new Set(ids)]
+    .flatMap((id) => cluster.machines.get(id) ?? [])
+    .filter((state) => state.machine.status === 'ready' && mayStartInDrain(unit, state, cluster))
 }
 
 /** The reason why the machine cannot run the rest of the group alongside this unit. */

@@ -289,9 +289,10 @@ export class ObstacleCache {
     }
     // In two cases, results apply to this unit only and cannot be shared. If the unit is leaving a machine, it can
     // reuse the capacity that is still reserved for it there. If it is placed on a ready machine, it cannot move to
-    // that machine.
-    const hasOwnKey = this.#cluster.leavingUnits.has(unit.name) || this.#isOnReadyMachine(unit)
-    return `${hasOwnKey ? unit.name : ''} ${this.#volumeLocations(unit)} ${text}`
+    // that machine, or to one that is being drained.
+    const isPlaced = this.#isOnReadyMachine(unit)
+    const hasOwnKey = this.#cluster.leavingUnits.has(unit.name) || isPlaced
+    return `${hasOwnKey ? unit.name : ''} ${isPlaced} ${this.#volumeLocations(unit)} ${text}`
   }
 
   /**
@@ -311,6 +312,7 @@ export class ObstacleCache {
     return JSON.stringify([
       { ...rules, ...ignoredRules },
       [needs, crashes?.hold, excludedByJob, endedOnMachine !== undefined, isReplaceable(unit)],
+      unit.isJobInstance,
       // The name decides which units this one replaces, and which units would replace it.
       rules.replaces.length > 0 || replacesRelation.cycles.has(name) ? name : '',
       patterns.matching(name).toSorted(),

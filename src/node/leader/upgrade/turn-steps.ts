@@ -246,6 +246,9 @@ export class TurnSteps {
     const { cluster, model } = await readVolumeModel(context)
     const volume = model.findMovingVolume(machine.id)
     if (volume !== undefined) return `volume ${volume} is being copied from or to ${machine.name}`
+    // Once the reboot is recorded, the failover waits for the machine.
+    const awaited = current.turn.stage === 'drain' && model.findAwaitedFailover(machine.id)
+    if (awaited) return `volume ${awaited} may have to fail over to ${machine.name}`
     const why = await findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
     return why ?? current.findUnfinishedWork?.()
   }

@@ -23,6 +23,7 @@ import {
   hasSoundOwner,
   imagesOf,
   isUnfenced,
+  type PlannedReboot,
   policyOf,
   type Situation,
   stalledInstallationOf,
@@ -195,9 +196,23 @@ export class VolumeController {
           bundlesOf(units.values, records.sets, [...schedules.items.values()]),
         ),
       }
+    const hasFailover = records.sets.some(({ value }) => value.policy.failover)
+    const reboot = hasFailover ? await this.#readReboot() : undefined
     // A volume without a record has the machine '', which is no valid key.
     const machine = (id: string) => (id === '' ? undefined : machines.get(id)?.value)
-    return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs() })
+    return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs(), reboot })
+  }
+
+  async #readReboot(): Promise<PlannedReboot | undefined> {
+    const { store } = this.#context
+    const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
+    const upgrade = await readLocalRecord(store, keyspace.upgrades, 'current')
+    for (const progress of [reboot, upgrade]) {
+      const { machine, turn, state } = progress?.value ?? {}
+      if (machine !== undefined && turn?.stage === 'reboot')
+        return { machine, bootId: turn.bootId, isRunning: state === 'running' }
+    }
+    return undefined
   }
 
   async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {

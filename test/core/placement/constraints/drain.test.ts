@@ -3,7 +3,7 @@ import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../../src/core/placement/types.ts'
-import { checkPlacements } from '../../../../src/core/placement/verify.ts'
+import { checkPlacements, checkPlan } from '../../../../src/core/placement/verify.ts'
 import { id, machine, applyPlan, rebalance, unit, placementReasons } from '../fixture.ts'
 
 /** Marks all placed units as running or as not running. */
@@ -155,3 +155,36 @@ t.test('while replacements are rate-limited, services move before the instances 
   )
   t.end()
 })
+
+t.test(
+  'until the deadline, units start on the draining machine that has their volume',
+  async (t) => {
+    const data = { volumes: ['data'] }
+    const units = [
+      unit('app.service', { group: 'shop' }),
+      unit('db.service', { group: 'shop' }, true, data),
+      { ...unit('init.service', { group: 'shop' }, true, data), endedOnMachine: id(1) },
+      unit('follower.service', { machineOf: [unitName('db.service')] }),
+      { ...unit('row.service', {}, true, data), isJobInstance: true as const },
+      unit('new.service', {}, true, { volumes: ['new'] }),
+    ]
+    const cluster = { units, placements: [], volumes: [{ name: 'data', machine: id(1) }] }
+    const draining = machine(1, {}, 'ready', 'replacing')
+    const before = { ...cluster, machines: [draining, machine(2)] }
+    const { where, after } = applyPlan(before)
+    t.same(where, {
+      'app.service': [1],
+      'db.service': [1],
+      'init.service': [1],
+      'follower.service': [1],
+      'new.service': [2],
+    })
+    t.same(plan(after).decisions, [])
+    for (const change of [{ drain: 'now' }, { isDrainOverdue: true }] as const) {
+      const late = { ...cluster, machines: [{ ...draining, ...change }, machine(2)] }
+      t.same(applyPlan(late).where, { 'new.service': [2] })
+      t.match(checkPlan(late, plan(before).decisions), [{ rule: 'drain' }])
+    }
+    t.match(checkPlan({ ...before, volumes: [] }, plan(before).decisions), [{ rule: 'drain' }])
+  },
+)

@@ -1,0 +1,110 @@
+/** Faults that meet a volume while its owner or its standby is drained or rebooted. */
+import t from 'tap'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
+import { oldImage, systemOf } from '../../../sim/helpers/image-upgrade-helpers.ts'
+import { request, startUnit, unitFile, unitsOn } from '../../../sim/helpers/unit-helpers.ts'
+import {
+  begin,
+  ownerOf,
+  startWriter,
+  until,
+  untilCopied,
+  untilLost,
+  untilPhase,
+  untilWritten,
+} from '../../../sim/helpers/volume-helpers.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
+import { SimulatedSystem } from '../../../sim/ports/running-system.ts'
+
+/** The only voter is drained, so the volume and its copy are on the two workers. */
+async function startCluster() {
+  const shape = { machines: 3, voters: 3, workers: 2 } as const
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
+  for (const machine of cluster.machines) {
+    machine.system = new SimulatedSystem(machine, cluster.time, oldImage)
+    machine.system.isInstalled = true
+  }
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  await drain(cluster, 'm1')
+  return cluster
+}
+
+async function startDatabase() {
+  const cluster = await startCluster()
+  await startWriter(cluster, 'VolumeFailoverAfter=15s')
+  const [standby] = await untilCopied(cluster)
+  return { cluster, owner: await untilWritten(cluster), standby: standby! }
+}
+
+const drain = (cluster: SimulatedCluster, name: string, body = {}) =>
+  request(cluster, 'POST', `/v1/machines/${name}/drain`, body)
+const reboot = (cluster: SimulatedCluster, name: string) =>
+  request(cluster, 'POST', '/v1/reboot', { machines: [name] })
+const untilDecided = (cluster: SimulatedCluster, kind: string) =>
+  until(cluster, `the ${kind} is decided`, () =>
+    cluster.records.volumeOperations.values.find(
+      (each) => each.kind === kind && ['failed', 'starting', 'done'].includes(each.phase),
+    ),
+  )
+
+t.test('a database on a draining machine starts again after an export', async (t) => {
+  const cluster = await startCluster()
+  const owner = await startWriter(cluster)
+  await drain(cluster, owner.name)
+  await untilPhase(cluster, await begin(cluster, { kind: 'export', volume: 'data' }), 'ready')
+  t.equal((await untilWritten(cluster)).name, owner.name)
+})
+
+t.test('a new leader does not restart a database that a deadline has stopped', async (t) => {
+  const cluster = await startCluster()
+  const owner = await startWriter(cluster)
+  await drain(cluster, owner.name, { deadlineMs: 15_000 })
+  await until(cluster, 'the database stops', () => unitsOn(owner).length === 0)
+  cluster.machines[0]!.losePower()
+  cluster.machines[0]!.restorePower()
+  await cluster.runFor(12_000)
+  t.ok(cluster.leader)
+  t.same(unitsOn(owner), [])
+})
+
+t.test('a volume fails over to the draining machine that it has just left', async (t) => {
+  const { cluster, owner, standby } = await startDatabase()
+  await drain(cluster, owner.name)
+  await until(cluster, 'the volume has moved', () => ownerOf(cluster) === standby)
+  standby.losePower()
+  t.equal((await untilWritten(cluster)).name, owner.name)
+})
+
+t.test('a standby does not reboot just before a failover needs it', async (t) => {
+  const { cluster, owner, standby } = await startDatabase()
+  owner.losePower()
+  await untilLost(cluster, owner)
+  await reboot(cluster, standby.name)
+  await until(cluster, 'the standby reboots', () => !standby.hasPower)
+  t.equal(ownerOf(cluster)?.name, standby.name)
+})
+
+t.test('a slow reboot loses no writes after the move and the last round have failed', async (t) => {
+  const { cluster, owner, standby } = await startDatabase()
+  standby.engine.volumes.capacityBytes = standby.engine.volumes.usedBytes + 1
+  systemOf(owner).staysOff = true
+  await reboot(cluster, owner.name)
+  await until(cluster, 'the owner reboots', () => !owner.hasPower)
+  standby.engine.volumes.capacityBytes = 2 ** 40
+  t.match((await untilDecided(cluster, 'failover')).error, { message: 'reboots as planned' })
+  owner.restorePower()
+  await untilWritten(cluster)
+  t.notOk(cluster.records.volumeOperations.values.some(({ loss }) => loss))
+})
+
+t.test('a drain does not stop a database whose image the new machine cannot get', async (t) => {
+  const cluster = await startCluster()
+  const owner = cluster.machines[1]!
+  owner.engine.imageStore.add('own:1')
+  const container = { image: 'own:1', flags: '-v data:/data', command: 'append 1' }
+  await startUnit(cluster, 'db.service', unitFile('Prefer=disk=hdd', container))
+  await untilWritten(cluster)
+  await drain(cluster, owner.name, { volumes: 'all' })
+  const { error, stoppedMs } = await untilDecided(cluster, 'move')
+  t.same([error?.code, stoppedMs], ['JGD_IMAGE_PULL', undefined])
+})
