@@ -188,7 +188,7 @@ export const machineSchema = Type.Object({
    */
   silent: Type.Optional(Type.Literal(true)),
   /**
-   * The machine is being drained: its units move to other machines, and no unit is placed on it. After the
+   * The machine is being drained: its units move to other machines, and it gets only units whose volumes it has. After the
    * deadline its units are stopped even if their replacements do not run yet.
    */
   drain: Type.Optional(

@@ -167,7 +167,13 @@ t.test(
       volumes: dataOn(1),
     }
     t.same(decisionsOf({ ...snapshot, machines: [lost, machine(2)] }), [])
-    t.same(decisionsOf({ ...snapshot, machines: [draining, machine(2)] }), [])
+    const drained = machine(1, {}, 'ready', 'now')
+    t.same(decisionsOf({ ...snapshot, machines: [drained, machine(2)] }), [])
+    t.same(
+      decisionsOf({ ...snapshot, machines: [draining, machine(2)] }),
+      ['unplace app 2', 'place db 1', 'place app 1'],
+      'a drain refuses the group only after its deadline',
+    )
     const units = [member('app', { memoryBytes: 5 * gib }), dbWithData]
     t.same(decisionsOf({ ...snapshot, units, machines: threeMachines }), [])
   },
