@@ -54,7 +54,7 @@ const keyOf = (line: string): string =>
 const subjectOf = (line: string): string => line.slice(0, line.indexOf(': '))
 
 /** Prints each line once, and again after something new about its subject, so that a recovery shows. Measures the time without progress. */
-class Progress {
+export class Progress {
   readonly #args: WaitArguments
   /** The printed lines, without the numbers in their reasons. A pull or a restart loop would print many similar lines. */
   readonly #printed = new Set<string>()
