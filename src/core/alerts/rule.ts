@@ -9,6 +9,7 @@ import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
+import type { Maintenance } from '../upgrade/maintenance.ts'
 import type { VolumeFacts } from '../volumes/copies.ts'
 
 export interface JobFacts extends JobStatusRecord {
@@ -72,6 +73,7 @@ export interface ClusterFacts {
   > & {
     readonly key: string
   })[]
+  readonly maintenance: Maintenance
   readonly isStoreFull: boolean
   readonly systemImageMaxAgeDays: number
   readonly jobs: readonly JobFacts[]

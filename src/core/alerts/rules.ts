@@ -19,6 +19,7 @@ import {
   subnetSettingsIgnored,
   systemImageOld,
 } from './machine-rules.ts'
+import { maintenanceStopped, maintenanceWaiting } from './maintenance-rules.ts'
 import { wouldNotSurvive } from './promise-rules.ts'
 import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
@@ -45,6 +46,8 @@ export const rules: readonly AlertRule[] = [
   hostCertificateExpiring,
   backupOverdue,
   backupFailed,
+  maintenanceStopped,
+  maintenanceWaiting,
   jobBlocked,
   jobFailed,
   jobNotPlaced,

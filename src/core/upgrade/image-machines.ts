@@ -81,3 +81,10 @@ export const mustMoveBeforeReboot = (others: readonly OtherMachine[]): boolean =
     ({ verdict, obstacle, isTemporary }) =>
       verdict !== 'refused' || isTemporary === true || obstaclesToWaitFor.has(obstacle?.kind ?? ''),
   )
+
+/** Whether the unit moves without an operator's help. Here the verdicts include the faults. */
+export const movesUnaided = (others: readonly OtherMachine[]): boolean =>
+  others.some(
+    ({ verdict, obstacle, isTemporary }) =>
+      verdict !== 'refused' || isTemporary === true || obstacle?.kind === 'oldCopy',
+  )

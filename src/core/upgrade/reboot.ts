@@ -9,7 +9,7 @@ import type { UpgradeMachine } from './next-step.ts'
 import { describeTarget, isUnderWay } from './requests.ts'
 
 export const resumeOrCancel =
-  '"jangada machine reboot --resume", which leaves out lost machines, or "jangada machine reboot --cancel"'
+  '"jangada machine reboot --resume", which leaves out lost machines and stops units that fit nowhere else, or "jangada machine reboot --cancel"'
 
 /** Throws JGD_CONFLICT. */
 export function requireNoReboot(reboot: RebootRecord | undefined): void {
@@ -73,7 +73,8 @@ export function resumeReboot({ reboot, lost }: RebootSituation): RebootRecord {
     absent: [...lost],
   }
   if (turn === undefined) return withoutTurn(resumed)
-  if (turn.stage === 'drain') return resumed
+  if (turn.stage === 'drain')
+    return state === 'running' ? { ...resumed, mayStopUnits: true } : resumed
   if (state === 'running')
     return { ...resumed, units: current.units, absent: lost.filter((id) => id !== machine) }
   if (lost.includes(machine)) return skipMachine(resumed, machine, 'it has not come back')
@@ -94,7 +95,7 @@ function requireReboot(reboot: RebootRecord | undefined): RebootRecord {
 }
 
 export function withoutTurn(reboot: RebootRecord): RebootRecord {
-  const { machine: _machine, turn: _turn, ...rest } = reboot
+  const { machine: _machine, turn: _turn, mayStopUnits: _mayStopUnits, ...rest } = reboot
   return { ...rest, units: [], sets: [], reason: '' }
 }
 

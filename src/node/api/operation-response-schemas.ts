@@ -314,7 +314,7 @@ export const rebootResponseSchema = namedSchema('RebootResponse', 'The progress 
   machines: list(
     Type.Object({
       ...machine,
-      state: oneOf(['waiting', 'draining', 'rebooting', 'rebooted', 'skipped']),
+      state: oneOf(['waiting', 'draining', 'rebooting', 'failed', 'rebooted', 'skipped']),
       skipReason: Type.Optional(string('Why the machine is not rebooted.')),
     }),
     'The machines that were requested.',

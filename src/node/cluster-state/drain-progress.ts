@@ -6,7 +6,7 @@ import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
 import { schedulerStateYielding } from '../../core/placement/scheduler-state.ts'
 import type { SchedulerUnit, Snapshot } from '../../core/placement/types.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
-import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
+import { movesUnaided, mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { type ClusterRecords, snapshotOf } from './cluster-records.ts'
@@ -15,14 +15,22 @@ import { unitFileOf } from './unit-files.ts'
 /** `findUnmovableUnits` examines at most this many units, because it compares each unit with all machines. */
 const examinedUnitsMax = 1000
 
+interface DrainOptions {
+  readonly clock: Clock
+  /** The drain still gives job instances time to finish on the machine. */
+  readonly waitsForJobs: boolean
+  /** A unit that no other machine can run now counts as unmovable. */
+  readonly mayStopUnits: boolean
+}
+
 /**
  * Why the machine is not ready for its reboot. Undefined when it is ready, that is, when only unmovable units remain,
- * and their `MinAvailable=` lets them stop. `waitsForJobs` is true while the drain still gives job instances time to finish on the machine.
+ * and their `MinAvailable=` lets them stop.
  */
 export async function findDrainObstacle(
   records: ClusterRecords,
   { id, name }: { readonly id: string; readonly name: string },
-  { clock, waitsForJobs }: { readonly clock: Clock; readonly waitsForJobs: boolean },
+  { clock, waitsForJobs, mayStopUnits }: DrainOptions,
 ): Promise<string | undefined> {
   const placements = records.placements.filter(({ value }) => value.machine === id)
   const placed = new Set(placements.map(({ value }) => value.unit))
@@ -50,8 +58,11 @@ export async function findDrainObstacle(
   if (instance !== undefined) return `${instance} has not finished on ${name} yet`
   const snapshot = await snapshotOf(records, clock)
   const mustMove = await createMoveCheck(snapshot, clock)
+  const explain = mayStopUnits ? await createExplainer(snapshot, clock) : undefined
   for (const unit of candidates) {
-    if (await mustMove(unit, id))
+    if (!(await mustMove(unit, id))) continue
+    const others = (await explain?.(unit))?.filter(({ machine }) => machine !== id)
+    if (others === undefined || movesUnaided(others))
       return `${unit} has not moved away from ${name} yet (see "jangada why ${unit}")`
   }
   const needed = await findNeededUnit(records, snapshot, id, clock)
@@ -124,18 +135,32 @@ export const healthyUnitsOn = (records: ClusterRecords, machine: string): string
   )
 
 /** One of `units` that should run, and is not healthy. A global unit counts on `machine`, and any other wherever it is. */
-export function findUnhealthyUnit(
+export async function findUnhealthyUnit(
   records: ClusterRecords,
   units: readonly string[],
   machine: string,
-): string | undefined {
-  const placements = Map.groupBy(records.placements, ({ value }) => value.unit)
-  return units.find((name) => {
+  clock: Clock,
+): Promise<string | undefined> {
+  const placements = Map.groupBy(
+    records.placements.map(({ value }) => value),
+    ({ unit }) => unit,
+  )
+  let explain: Explain | undefined
+  for (const name of units) {
     const unit = records.units.get(name)
-    if (!isLasting(unit)) return false
-    if (unitFileOf(unit).isGlobal) return !isHealthy(records, { machine, unit: name })
-    return !placements.get(name)?.some(({ value }) => isHealthy(records, value))
-  })
+    if (!isLasting(unit)) continue
+    const { isGlobal } = unitFileOf(unit)
+    const placed = (placements.get(name) ?? []).filter(
+      (each) => !isGlobal || each.machine === machine,
+    )
+    if (placed.some((each) => isHealthy(records, each))) continue
+    if (!isGlobal || placed.length > 0) return name
+    // The global unit either waits for the end of the drain or of a fault, or no longer belongs on the machine.
+    explain ??= await createExplainer(withoutFaults(await snapshotOf(records, clock)), clock)
+    const here = (await explain(name)).find((each) => each.machine === machine)
+    if (here?.verdict === 'possible') return name
+  }
+  return undefined
 }
 
 function isHealthy(
@@ -176,17 +201,23 @@ async function createMoveCheck(
   current: Snapshot,
   clock: Clock,
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
-  const slices = new TimeSlices(clock)
   // Ignore temporary faults, such as lost machines and crash loops. Otherwise a fault could make a unit seem
   // unmovable, and the reboot would stop its only healthy copy. With faults ignored, the upgrade waits until an
   // operator fixes the fault.
-  const snapshot = withoutFaults(current)
+  const explain = await createExplainer(withoutFaults(current), clock)
+  return async (unit, machine) =>
+    mustMoveBeforeReboot((await explain(unit)).filter((each) => each.machine !== machine))
+}
+
+type Explain = (unit: string) => Promise<ReturnType<Explainer['why']>>
+
+async function createExplainer(snapshot: Snapshot, clock: Clock): Promise<Explain> {
+  const slices = new TimeSlices(clock)
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
-  return async (name, machine) => {
+  return async (name) => {
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     const unit = units.get(name)
-    if (unit === undefined) return false
-    return mustMoveBeforeReboot(explainer.why(unit).filter((each) => each.machine !== machine))
+    return unit === undefined ? [] : explainer.why(unit)
   }
 }

@@ -17,6 +17,12 @@ import {
   systemImageOld,
 } from '../../../src/core/alerts/machine-rules.ts'
 import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
+import {
+  maintenanceStopped,
+  maintenanceWaiting,
+} from '../../../src/core/alerts/maintenance-rules.ts'
+import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
+import { startReboot } from '../../../src/core/upgrade/reboot.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
@@ -36,6 +42,7 @@ const healthy: ClusterFacts = {
   subnets: [],
   addresses: [],
   backupTargets: [],
+  maintenance: {},
   isStoreFull: false,
   systemImageMaxAgeDays: 90,
   jobs: [],
@@ -266,6 +273,21 @@ t.test('the settings of a subnet are ignored on a link with another prefix lengt
   t.same(problemsOn('10.77.0.0/23', { status: 'left' }), [])
   t.same(problemsOn('10.77.0.0/23', { roleCeiling: 'worker' }), [], 'a worker serves no DHCP')
   t.same(problemsOn('10.77.0.0/23', {}, { relays: ['10.77.0.1'] }), [])
+})
+
+t.test('a reboot or an upgrade that has failed or waits is a problem of no machine', async (t) => {
+  const started = startReboot({ reboot: undefined, upgrade: undefined, lost: [] }, ['a'])
+  const subjects = (state: 'running' | 'failed' | 'done', reason: string) => {
+    const progress = { state, reason, machine: 'a' }
+    const maintenance = { reboot: { ...started, ...progress }, upgrade: progress as UpgradeRecord }
+    return [maintenanceStopped, maintenanceWaiting].map((rule) =>
+      problemsOf(rule, { maintenance }).map((each) => each.machine ?? each.subject),
+    )
+  }
+  t.same(subjects('failed', 'denied'), [['reboot', 'upgrade'], []])
+  t.same(subjects('running', 'no room'), [[], ['reboot:a', 'upgrade:a']])
+  t.same(subjects('running', ''), [[], []])
+  t.same(subjects('done', 'no room'), [[], []])
 })
 
 t.test('the documentation has each rule with its severity and its hold time', async (t) => {

@@ -1,6 +1,7 @@
 /** The leader drains and reboots machines one after the other, with the turns of an image upgrade. */
 import t from 'tap'
-import { reboots } from '../../../src/core/records/keyspace.ts'
+import { alerts, reboots } from '../../../src/core/records/keyspace.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { rebootMsMax } from '../../../src/base/machines/status.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
@@ -27,6 +28,7 @@ import {
 } from '../../sim/helpers/volume-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { SimulatedSystem } from '../../sim/ports/running-system.ts'
+import { jangada, simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
 
 async function startInstalled(seed: number, machines = 3, voters: 1 | 3 = 3) {
   const shape = { machines, voters: 3, workers: machines - voters } as const
@@ -49,6 +51,13 @@ const drained = ({ records }: SimulatedCluster) =>
   records.machines.values.flatMap(({ name, drain }) => (drain ? name : []))
 const start = (cluster: SimulatedCluster, machines = cluster.machines) =>
   request(cluster, 'POST', '/v1/reboot', { machines: machines.map(({ name }) => name) })
+
+const replaceUnit = (cluster: SimulatedCluster, name: string, rules: string) =>
+  request(cluster, 'PUT', `/v1/units/${name}`, {
+    file: unitFile(rules),
+    desired: 'launched',
+    replace: true,
+  })
 
 const untilDone = (cluster: SimulatedCluster, check = (): void => undefined) =>
   until(
@@ -160,6 +169,7 @@ t.test(
       length: 1,
       0: /m2 is not back from its reboot after 15 minutes. Next: .*--resume/,
     })
+    t.match((await jangada(cluster, 'status')).out, /m2 is lost: start it again/)
     t.same(rebootCounts(cluster), [0, 1, 0])
     await request(cluster, 'POST', '/v1/reboot/resume')
     await until(cluster, 'the reboot is done', () => recordOf(cluster)?.state === 'done')
@@ -236,4 +246,115 @@ t.test('a cancelled reboot does not wait for an obstacle, and then reboot after 
   await request(cluster, 'POST', '/v1/reboot/cancel')
   await untilDone(cluster)
   t.same(drained(cluster), [])
+})
+
+t.test('a stopped reboot is an alert that its drain does not silence', async (t) => {
+  const cluster = await startInstalled(12, 2, 1)
+  systemOf(cluster.machines[1]!).rebootError = new Error('denied')
+  await start(cluster, cluster.machines.slice(1))
+  await cluster.runFor(30_000)
+  t.same(drained(cluster), ['m2'])
+  t.match(await request(cluster, 'GET', '/v1/alerts'), {
+    alerts: [{ rule: 'JangadaMaintenanceStopped', description: /denied/ }],
+  })
+  t.same(
+    alerts.read(cluster.records.get(alerts.key('JangadaMaintenanceStopped', 'reboot'))!)!.value
+      .silencedBy,
+    undefined,
+  )
+  t.match((await jangada(cluster, 'status')).out, /problems:\n  the rolling reboot has stopped/)
+  t.match((await jangada(cluster, 'machine reboot')).out, /^m2 has not completed its turn/)
+})
+
+t.test('a machine that reboots in its turn, or is drained, is not called lost', async (t) => {
+  const cluster = await startInstalled(13, 2, 1)
+  const machine = cluster.machines[1]!
+  systemOf(machine).staysOff = true
+  await start(cluster, [machine])
+  await cluster.runFor(30_000)
+  const { out } = await jangada(cluster, 'status')
+  t.match(out, /in progress:\n.*\n  m2 reboots in its turn/)
+  t.notMatch(out, /is lost/)
+  t.match((await jangada(cluster, 'doctor')).out, /reboots in its turn/)
+  machine.restorePower()
+  await untilDone(cluster)
+  await request(cluster, 'POST', '/v1/machines/m2/drain', {})
+  machine.losePower()
+  await cluster.runFor(20_000)
+  t.match((await jangada(cluster, 'status')).out, /problems:\n  m2 is drained.*undrain m2/)
+})
+
+async function startFull(rules: string) {
+  const cluster = await startInstalled(14, 2, 1)
+  for (const name of ['a', 'b'])
+    await startUnit(cluster, `${name}.service`, unitFile(`Memory=1400m\n${rules}`))
+  await cluster.runFor(4000)
+  await start(cluster)
+  await cluster.runFor(10_000)
+  await request(cluster, 'POST', '/v1/reboot/resume')
+  await cluster.runFor(40_000)
+  return cluster
+}
+
+t.test('a resumed turn stops a unit that has no room elsewhere', async (t) => {
+  const cluster = await startFull('')
+  t.same(rebootCounts(cluster), [0, 1])
+  t.match(recordOf(cluster)?.reason, /has not moved away from m1/, 'the next turn waits again')
+  await request(cluster, 'POST', '/v1/reboot/resume')
+  await untilDone(cluster)
+  t.same(rebootCounts(cluster), [1, 1])
+})
+
+t.test('a resumed turn keeps MinAvailable=', async (t) => {
+  const cluster = await startFull('MinAvailable=1')
+  t.same(rebootCounts(cluster), [0, 0])
+  t.match(recordOf(cluster)?.reason, /MinAvailable/)
+})
+
+t.test('a unit that stays unhealthy during the drain stops the reboot', async (t) => {
+  const cluster = await startInstalled(15, 1, 1)
+  await startUnit(cluster, 'sick.service', unitFile('MinAvailable=1'))
+  await cluster.runFor(4000)
+  await start(cluster)
+  await cluster.runFor(4000)
+  await replaceUnit(cluster, 'sick.service', 'MachineMetadata=disk=tape')
+  await cluster.runFor(rebootMsMax + 30_000)
+  t.has(recordOf(cluster), {
+    state: 'failed',
+    reason: 'sick.service is not healthy after 15 minutes',
+  })
+  t.same(rebootCounts(cluster), [0])
+})
+
+t.test(
+  'a reboot does not wait for a global unit that no longer belongs on the machine',
+  async (t) => {
+    const cluster = await startInstalled(16, 2, 1)
+    const machine = cluster.machines[1]!
+    await startUnit(cluster, 'agent.service', unitFile('Global=true'))
+    await cluster.runFor(4000)
+    await start(cluster, [machine])
+    await until(cluster, 'the machine is off', () => !machine.hasPower)
+    await replaceUnit(cluster, 'agent.service', 'Global=true\nMachineMetadata=disk=ssd')
+    await t.resolves(untilDone(cluster))
+  },
+)
+
+t.test('the command says what will reboot, and follows while its own node is away', async (t) => {
+  const cluster = await startInstalled(17, 3, 1)
+  const own = cluster.machines[0]!
+  cluster.machines[2]!.losePower()
+  await cluster.runFor(10_000)
+  const node = simulatedEnvironment(cluster).openNode!({ kind: 'socket', path: '' })
+  const ask: typeof node.request = async (each) => {
+    if (own.process?.server === undefined) throw new JangadaError('JGD_UNREACHABLE', 'no node')
+    return node.request(each)
+  }
+  const { code, out, err } = await jangada(cluster, 'machine reboot --all', {
+    openNode: () => ({ request: ask }),
+  })
+  t.match(err, /2 machines will reboot; left out: m3 \(lost\)\nyou are connected to m1, which will/)
+  t.match(err, /Still waiting/)
+  t.match(out, /m1 has rebooted.*not rebooted: m3\n$/s)
+  t.equal(code, 1)
 })

@@ -4,6 +4,7 @@ import { shortIdDigits } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { cutText, listNames } from '../../../base/text/text.ts'
 import type { ConditionType, MachineRecord } from '../../records/schemas/machine.ts'
+import { type Maintenance, plannedAbsence } from '../../upgrade/maintenance.ts'
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
@@ -14,6 +15,7 @@ export interface CheckedCluster {
   readonly inspections: ReadonlyMap<string, Inspection>
   /** `failureTolerance` is null without a leader. */
   readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
+  readonly maintenance: Maintenance
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
   readonly unsaved: UnsavedData
@@ -52,7 +54,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
     ...checkWholeCluster(cluster, ready),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
-    ...of(lost, ({ drain }) => [drain === undefined ? machineLost : machineInMaintenance]),
+    ...of(lost, (machine) => [absences[plannedAbsence(machine, cluster.maintenance) ?? 'lost']]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
       return inspection === undefined ? [machineSilent] : checkMachine(inspection)
@@ -95,6 +97,13 @@ const machineInMaintenance = finding(
   'the machine is drained, and sends no heartbeats',
   'switch it on; then: jangada machine undrain NAME',
 )
+const machineRebooting = finding(
+  'warning',
+  'MachineRebooting',
+  'the machine reboots in its turn',
+  'wait until it is back: jangada status',
+)
+const absences = { lost: machineLost, drained: machineInMaintenance, rebooting: machineRebooting }
 const machineSilent = finding(
   'error',
   'MachineSilent',

@@ -152,6 +152,8 @@ export const rebootSchema = Type.Object({
   turn: Type.Optional(turnSchema),
   /** The units that were healthy on `machine` when its turn began. */
   units: Type.Array(text, { maxItems: awaitedUnitsMax }),
+  /** An operator has resumed this turn's drain, so units that no other machine can run now stop for the reboot. */
+  mayStopUnits: Type.Optional(Type.Literal(true)),
   /** The ids of its sets whose copies were current then. */
   sets: Type.Array(text, { maxItems: awaitedUnitsMax }),
   /** Rises with each request of an operator, also from one reboot to the next. */

@@ -12,6 +12,7 @@ import { readDataUsers } from '../../backups/coverage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { readMaintenance } from '../../cluster-state/maintenance.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { shortMachineIdsOf } from '../../workloads/units/short-machine-ids.ts'
 import type { ApiContext } from '../context.ts'
@@ -60,6 +61,7 @@ export const checkRoutes = (context: ApiContext): Route[] => [
 
 async function runChecks(context: ApiContext): Promise<ChecksResponse> {
   const records = await readClusterWithFiles(context)
+  const maintenance = await readMaintenance(context.store, records.revision)
   const machines = [...records.machines.values()]
   const ready = machines.filter((machine) => statusOf(machine) === 'ready')
   const [inspections, quorum] = await Promise.all([inspectAll(context, ready), readQuorum(context)])
@@ -75,6 +77,7 @@ async function runChecks(context: ApiContext): Promise<ChecksResponse> {
       machines,
       inspections,
       quorum,
+      maintenance,
       isStoreFull,
       hasReceivers,
       shortIds,

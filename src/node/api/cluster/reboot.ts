@@ -123,7 +123,8 @@ function toResponse(reboot: RebootRecord, { machines }: ClusterRecords): RebootR
     name: machines.get(id)?.name ?? id,
     state,
   })
-  const current = turn?.stage === 'reboot' ? 'rebooting' : 'draining'
+  const stage = turn?.stage === 'reboot' ? 'rebooting' : 'draining'
+  const current = reboot.state === 'failed' ? 'failed' : stage
   return {
     reboot: { state: reboot.state, reason, ...(isCancelled && { isCancelled }) },
     machines: [

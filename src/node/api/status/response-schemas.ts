@@ -1,6 +1,6 @@
 /** The response schemas of `/status` and `/v1/status`. */
 import * as Type from 'typebox'
-import { integer, list, map, namedSchema, string, time } from '../fields.ts'
+import { integer, list, map, namedSchema, oneOf, string, strings, time } from '../fields.ts'
 import { addressRowSchema } from '../network/address-rows.ts'
 import {
   bootRowSchema,
@@ -41,11 +41,20 @@ const storeStatusSchema = namedSchema('StoreStatus', 'How full the store is.', {
 })
 export type StoreStatus = Shape<typeof storeStatusSchema>
 
+const maintenanceStatusSchema = namedSchema('MaintenanceStatus', 'Planned work on machines.', {
+  reboot: Type.Optional(oneOf(['running', 'failed', 'done'], 'The last rolling reboot.')),
+  upgrade: Type.Optional(oneOf(['running', 'paused', 'failed', 'done'], 'The last upgrade.')),
+  rebooting: strings('The ids of the lost machines that reboot in their turn.'),
+  drained: strings('The ids of the other lost machines that an operator has drained.'),
+})
+export type MaintenanceStatus = Shape<typeof maintenanceStatusSchema>
+
 export const statusReportSchema = namedSchema('StatusReport', 'The status of the cluster.', {
   ...statusHeadSchema.properties,
   store: storeStatusSchema,
   members: list(memberRowSchema),
   machines: list(machineRowSchema),
+  maintenance: maintenanceStatusSchema,
   addresses: list(addressRowSchema),
   services: list(serviceRowSchema),
   units: list(unitRowSchema),

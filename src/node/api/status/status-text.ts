@@ -21,7 +21,13 @@ import {
   machineRowsYielding,
 } from '../rows.ts'
 import { publicServiceRow } from '../services/rows.ts'
-import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
+import {
+  countRows,
+  maintenanceStatus,
+  statusHead,
+  type StatusSnapshot,
+  storeStatus,
+} from './status.ts'
 import { jsonChunksYielding } from '../long-json.ts'
 
 /**
@@ -117,6 +123,7 @@ function* listsYielding(snapshot: StatusSnapshot, audience: Audience): Generator
     services: shouldRedactMessages ? yield* mapYielding(services, publicServiceRow) : services,
     units: shouldRedactMessages ? yield* mapYielding(rows, publicUnitRow) : rows,
     machines: yield* machineRowsYielding(records, snapshot.placed),
+    maintenance: maintenanceStatus(snapshot),
     backups: shouldRedactMessages ? [] : snapshot.backups,
     systemImages: shouldRedactMessages ? [] : runningImages(records.machines.values()),
     addresses: addressRows(snapshot.addresses, records.machines),

@@ -15,6 +15,7 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { FloatingAddressRecord } from '../../../core/records/schemas/floating-address.ts'
+import { type Maintenance, plannedAbsence } from '../../../core/upgrade/maintenance.ts'
 import {
   type ClusterRecords,
   readClusterWithFiles,
@@ -22,11 +23,17 @@ import {
 } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
 import { lastPartOf, listAll, listRecords } from '../../cluster-state/follow.ts'
+import { readMaintenance } from '../../cluster-state/maintenance.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import { type BackupSummary, backupSummary } from './backup-rows.ts'
-import type { StatusCounts, StatusHead, StoreStatus } from './response-schemas.ts'
+import type {
+  MaintenanceStatus,
+  StatusCounts,
+  StatusHead,
+  StoreStatus,
+} from './response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { stalenessOf } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
@@ -42,6 +49,7 @@ interface CachedStatus {
   readonly services: readonly ServiceRow[]
   readonly addresses: readonly FloatingAddressRecord[]
   readonly backups: readonly BackupSummary[]
+  readonly maintenance: Maintenance
   readonly events: readonly EventRecord[]
   readonly view: MemberView
   /** When this state was last known to be current, on the monotonic clock. */
@@ -107,7 +115,8 @@ export class StatusSource {
     const addresses = stored.map(({ value }) => value)
     const targets = await listRecords(store, backupTargets, 'local', { at })
     const backups = targets.map(({ value }) => backupSummary(value))
-    return { records, placed, services, addresses, backups, events, view, atMs }
+    const maintenance = await readMaintenance(store, at)
+    return { records, placed, services, addresses, backups, maintenance, events, view, atMs }
   }
 
   #toSnapshot(status: CachedStatus): StatusSnapshot {
@@ -167,6 +176,21 @@ export const storeStatus = ({ records, view: { quotaUsage } }: StatusSnapshot): 
   userQuotaBytes: quotaUsage === undefined ? null : quotaUsage.quotaBytes - quotaUsage.reserveBytes,
   fullSinceMs: records.storeFull?.sinceMs ?? null,
 })
+
+export function maintenanceStatus({ records, maintenance }: StatusSnapshot): MaintenanceStatus {
+  const { reboot, upgrade } = maintenance
+  const lost = records.machines.values().filter((machine) => statusOf(machine) === 'lost')
+  const { rebooting = [], drained = [] } = Object.groupBy(
+    lost,
+    (machine) => plannedAbsence(machine, maintenance) ?? 'lost',
+  )
+  return {
+    ...(reboot && { reboot: reboot.state }),
+    ...(upgrade && { upgrade: upgrade.state }),
+    rebooting: rebooting.map(({ id }) => id),
+    drained: drained.map(({ id }) => id),
+  }
+}
 
 export function countRows(
   { members, machines: all }: ClusterRecords,

@@ -14,11 +14,13 @@ import {
   jobStatuses,
   members,
   quotaAlarm,
+  reboots,
   schedules,
   scheduleStatuses,
   services,
   serviceStatuses,
   subnets,
+  upgrades,
   users,
   volumeOperations,
   volumes,
@@ -81,6 +83,8 @@ export class FactSource {
       schedules: new RecordView(schedules, ignoreChange),
       scheduleStatuses: new RecordView(scheduleStatuses, ignoreChange),
       settings: new RecordView(clusterSettings, ignoreChange),
+      reboots: new RecordView(reboots, ignoreChange),
+      upgrades: new RecordView(upgrades, ignoreChange),
       quota: new RecordView(quotaAlarm, ignoreChange),
     }
   }
@@ -160,6 +164,7 @@ export class FactSource {
         ...each,
         key: targetKeyOf(each.url),
       })),
+      maintenance: this.#maintenance(),
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
       systemImageMaxAgeDays:
         this.#views.settings.get('cluster')?.value.systemImageMaxAgeDays ??
@@ -181,6 +186,13 @@ export class FactSource {
         const service = name === '' ? undefined : this.#views.services.get(name)?.value
         return service?.kind === 'counted' ? service.project : undefined
       },
+    }
+  }
+
+  #maintenance(): ClusterFacts['maintenance'] {
+    return {
+      reboot: this.#views.reboots.get('current')?.value,
+      upgrade: this.#views.upgrades.get('current')?.value,
     }
   }
 

@@ -27,8 +27,9 @@ import {
   trackedMachinesMax,
 } from '../../../core/liveness/heartbeat-table.ts'
 import { afterLoss } from '../../../core/liveness/losses.ts'
-import { machines, upgrades } from '../../../core/records/keyspace.ts'
+import { machines, reboots, upgrades } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { type Maintenance, plannedAbsence } from '../../../core/upgrade/maintenance.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
@@ -414,6 +415,16 @@ export class LivenessController {
     return false
   }
 
+  #maintenance(): Maintenance {
+    const { store } = this.#options.context.store.member
+    const reboot = store.get(reboots.key('current'))
+    const upgrade = store.get(upgrades.key('current'))
+    return {
+      reboot: reboot && reboots.read(reboot)?.value,
+      upgrade: upgrade && upgrades.read(upgrade)?.value,
+    }
+  }
+
   async #declareLost(id: MachineId, nowMs: number, lostMs: number): Promise<void> {
     const { context, leaderTerm, table } = this.#options
     const stored = this.#machines.get(id)
@@ -429,7 +440,9 @@ export class LivenessController {
       const isOff = power?.state === 'off'
       const record = afterLoss(isOff ? stored.value : machine, context.clock.wallMs())
       const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
-      const event = isOff ? offEvent(machine) : lostEvent(machine, silentMs, isReachable)
+      const isRebooting = plannedAbsence(machine, this.#maintenance()) === 'rebooting'
+      const loss = isRebooting ? rebootEvent(machine) : lostEvent(machine, silentMs, isReachable)
+      const event = isOff ? offEvent(machine) : loss
       const isCancelled = power?.state === 'draining' && power.cause === 'operator'
       const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
       events.push(...flappingEvents(machine, record))
@@ -463,6 +476,12 @@ const offEvent = ({ name }: MachineRecord): NewEvent => ({
   kind: 'machine.off',
   severity: 'info',
   message: `${name} is off, and is woken when units wait for it`,
+})
+
+const rebootEvent = ({ name }: MachineRecord): NewEvent => ({
+  kind: 'machine.lost',
+  severity: 'info',
+  message: `${name} is away, because it reboots in its turn`,
 })
 
 const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({

@@ -39,8 +39,8 @@ export class RollingReboot {
   readonly #steps: TurnSteps
   readonly #readMachines: CurrentTurn['readMachines']
   readonly #obstacleTimer = new ObstacleTimer()
-  /** When this leader first saw the current machine back. */
-  #back: { readonly key: string; readonly sinceMs: number } | undefined
+  /** When this leader began to wait for health, before or after the current machine's reboot. */
+  #healthWait: { readonly key: string; readonly sinceMs: number } | undefined
 
   /** `readMachines` resolves with no machines until the records are read. */
   constructor(
@@ -103,26 +103,37 @@ export class RollingReboot {
   }
 
   async #continueTurn(reboot: Reboot, id: string, turn: Turn): Promise<boolean> {
+    let unhealthy: string | undefined
     const outcome = await this.#steps.continueTurn({
       progress: reboot,
       turn,
       id,
       change: undefined,
+      mayStopUnits: reboot.value.mayStopUnits === true,
       readMachines: this.#readMachines,
       // In the next stage, the machine itself stops the units that have stayed.
-      findUnfinishedWork: async () =>
-        turn.stage === 'drain' ? (await this.#findUnhealthy(reboot, id)).unit : undefined,
+      findUnfinishedWork: async () => {
+        if (turn.stage === 'drain') unhealthy = (await this.#findUnhealthy(reboot, id)).unit
+        return unhealthy
+      },
     })
+    if (outcome.kind === 'wait' && unhealthy !== undefined)
+      return this.#waitForHealth(reboot, id, unhealthy)
     if (outcome.kind === 'wait' && !outcome.hasLimit && reboot.value.isCancelled)
       return this.#write(reboot, withoutTurn(reboot.value))
     if (outcome.kind === 'wait') return this.#wait(reboot, outcome.why, outcome)
     if (outcome.kind === 'fail') return this.#fail(reboot, id, outcome.reason)
     const { turn: _turn, ...record } = { ...reboot.value, reason: '' }
-    if (outcome.turn !== undefined)
-      return this.#write(reboot, { ...record, turn: outcome.turn }, outcome)
+    if (outcome.turn !== undefined) {
+      // A resumed turn has forgotten its units. Those that stop for the reboot must still recover before the next turn.
+      const { cluster } = await readVolumeModel(this.#options.context)
+      const staying = outcome.turn.stage === 'reboot' ? healthyUnitsOn(cluster, id) : []
+      const units = [...new Set([...record.units, ...staying])].slice(0, awaitedUnitsMax)
+      return this.#write(reboot, { ...record, units, turn: outcome.turn }, outcome)
+    }
     // The drain silences the alert about an old copy. But a unit that is down may need the end of the drain.
     const { unit, copy } = await this.#findUnhealthy(reboot, id)
-    if (unit === undefined && copy !== undefined && this.#backForMs(reboot) < catchUpMsMax)
+    if (unit === undefined && copy !== undefined && this.#healthWaitMs(reboot) < catchUpMsMax)
       return this.#wait(reboot, copy, { hasLimit: true })
     const waiting = record.waiting.filter((each) => each !== id)
     return this.#write(reboot, { ...record, waiting, rebooted: [...record.rebooted, id] }, outcome)
@@ -132,14 +143,23 @@ export class RollingReboot {
     const { unit, copy } = await this.#findUnhealthy(reboot, id)
     const why = unit ?? copy
     if (why === undefined) return this.#write(reboot, withoutTurn(reboot.value))
-    if (this.#backForMs(reboot) < rebootMsMax) return this.#wait(reboot, why, { hasLimit: true })
+    return this.#waitForHealth(reboot, id, why)
+  }
+
+  #waitForHealth(reboot: Reboot, id: string, why: string): Promise<boolean> {
+    if (this.#healthWaitMs(reboot) < rebootMsMax) return this.#wait(reboot, why, { hasLimit: true })
     return this.#fail(reboot, id, `${why} after ${rebootMsMax / 60_000} minutes`)
   }
 
   /** Describes one unit and one copy of the machine that are not as they should be. */
   async #findUnhealthy(reboot: Reboot, id: string) {
     const { cluster, model } = await readVolumeModel(this.#options.context)
-    const unit = findUnhealthyUnit(cluster, reboot.value.units, id)
+    const unit = await findUnhealthyUnit(
+      cluster,
+      reboot.value.units,
+      id,
+      this.#options.context.clock,
+    )
     const sets = model.records.sets.flatMap(({ value }) =>
       reboot.value.sets.includes(value.id) ? value : [],
     )
@@ -152,11 +172,11 @@ export class RollingReboot {
     }
   }
 
-  #backForMs({ value: { machine, attempt } }: Reboot): number {
+  #healthWaitMs({ value: { machine, attempt, turn } }: Reboot): number {
     const nowMs = this.#options.context.clock.monotonicMs()
-    const key = `${machine} ${attempt}`
-    if (this.#back?.key !== key) this.#back = { key, sinceMs: nowMs }
-    return nowMs - this.#back.sinceMs
+    const key = `${machine} ${attempt} ${turn?.stage === 'drain' ? 'before' : 'after'}`
+    if (this.#healthWait?.key !== key) this.#healthWait = { key, sinceMs: nowMs }
+    return nowMs - this.#healthWait.sinceMs
   }
 
   /** A long wait without a time limit causes an event. */

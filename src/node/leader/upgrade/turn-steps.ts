@@ -79,6 +79,8 @@ export interface CurrentTurn {
   readonly id: string
   /** The image to which the machine is upgraded. Undefined in a rolling reboot. */
   readonly change: { readonly to: Release; readonly manifest: ImageManifest } | undefined
+  /** As in the record of a rolling reboot. */
+  readonly mayStopUnits?: boolean
   /** A further reason why the drain is not complete. It is asked last, so it sees the moves that have just ended. */
   readonly findUnfinishedWork?: () => Promise<string | undefined>
   /** All machines, as they are at the time of the call. */
@@ -246,7 +248,11 @@ export class TurnSteps {
     const { cluster, model } = await readVolumeModel(context)
     const volume = model.findMovingVolume(machine.id)
     if (volume !== undefined) return `volume ${volume} is being copied from or to ${machine.name}`
-    const why = await findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
+    const why = await findDrainObstacle(cluster, machine, {
+      clock: context.clock,
+      waitsForJobs,
+      mayStopUnits: current.mayStopUnits === true,
+    })
     return why ?? current.findUnfinishedWork?.()
   }
 

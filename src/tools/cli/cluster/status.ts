@@ -138,7 +138,7 @@ function clusterLines(report: Report, whatIf: readonly string[][], nowMs: number
   return [
     ...formatColumns(rows),
     ...section('problems', [...clusterProblems(report), ...serviceProblems(services)]),
-    ...section('in progress', servicesInProgress(services)),
+    ...section('in progress', [...maintenanceInProgress(report), ...servicesInProgress(services)]),
     ...section('warnings', serviceWarnings(services, machines, nowMs)),
     ...section('recent events', recentEvents),
   ]
@@ -156,8 +156,37 @@ function jobRows(units: Report['units']): string[][] {
   return [['jobs', `${listNames(names)}: ${placed} of ${instances.length} instances placed`]]
 }
 
-function clusterProblems({ stale, store, machines, addresses, backups }: Report): string[] {
-  const lost = machines.filter((machine) => machine.status === 'lost')
+const maintenanceLines = (
+  { maintenance }: Report,
+  state: 'running' | 'failed',
+  text: string,
+): string[] => [
+  ...(maintenance.reboot === state
+    ? [`the rolling reboot ${text}; see jangada machine reboot`]
+    : []),
+  ...(maintenance.upgrade === state
+    ? [`the upgrade ${text}; see jangada cluster upgrade status`]
+    : []),
+]
+
+const maintenanceInProgress = (report: Report): string[] => [
+  ...maintenanceLines(report, 'running', 'is not complete'),
+  ...report.machines
+    .filter(({ id }) => report.maintenance.rebooting.includes(id))
+    .map(({ name }) => `${name} reboots in its turn`),
+]
+
+const absenceProblems = ({ machines, maintenance }: Report): string[] =>
+  machines.flatMap((machine) => {
+    if (machine.status !== 'lost' || maintenance.rebooting.includes(machine.id)) return []
+    const argument = shellSafeMachineName(machine)
+    return maintenance.drained.includes(machine.id)
+      ? `${machine.name} is drained, and sends no heartbeats: switch it on, then run "jangada machine undrain ${argument}"`
+      : `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${argument} --force"`
+  })
+
+function clusterProblems(report: Report): string[] {
+  const { stale, store, machines, addresses, backups } = report
   const ready = machines.filter((machine) => machine.status === 'ready')
   return [
     ...(stale === false
@@ -172,10 +201,8 @@ function clusterProblems({ stale, store, machines, addresses, backups }: Report)
     ...(backups.some(({ hasFailed }) => hasFailed)
       ? ['a backup, its verification or its cleanup has failed; see jangada backup ls']
       : []),
-    ...lost.map(
-      (machine) =>
-        `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${shellSafeMachineName(machine)} --force"`,
-    ),
+    ...maintenanceLines(report, 'failed', 'has stopped'),
+    ...absenceProblems(report),
     ...ready.flatMap((machine) =>
       machine.conditions.map(
         ({ type, status: value, reason }) =>

@@ -2464,6 +2464,18 @@ export interface MachinesResponse {
   machines: readonly MachineDetails[]
 }
 
+/** Planned work on machines. */
+export interface MaintenanceStatus {
+  /** The last rolling reboot. */
+  reboot?: 'running' | 'failed' | 'done'
+  /** The last upgrade. */
+  upgrade?: 'running' | 'paused' | 'failed' | 'done'
+  /** The ids of the lost machines that reboot in their turn. */
+  rebooting: readonly string[]
+  /** The ids of the other lost machines that an operator has drained. */
+  drained: readonly string[]
+}
+
 /** A member, and its machine's status. */
 export interface MemberDetails {
   /** The member id. */
@@ -3284,6 +3296,8 @@ export interface PublicStatusReport {
   store: StoreStatus
   members: readonly MemberRow[]
   machines: readonly MachineRow[]
+  /** Planned work on machines. */
+  maintenance: MaintenanceStatus
   addresses: readonly FloatingAddress[]
   services: readonly ServiceRow[]
   units: readonly PublicUnitRow[]
@@ -3433,7 +3447,7 @@ export interface RebootResponse {
     id: string
     /** The name of the machine. */
     name: string
-    state: 'waiting' | 'draining' | 'rebooting' | 'rebooted' | 'skipped'
+    state: 'waiting' | 'draining' | 'rebooting' | 'failed' | 'rebooted' | 'skipped'
     /** Why the machine is not rebooted. */
     skipReason?: string
   }[]
@@ -4474,6 +4488,8 @@ export interface StatusReport {
   store: StoreStatus
   members: readonly MemberRow[]
   machines: readonly MachineRow[]
+  /** Planned work on machines. */
+  maintenance: MaintenanceStatus
   addresses: readonly FloatingAddress[]
   services: readonly ServiceRow[]
   units: readonly UnitRow[]

@@ -1,6 +1,7 @@
 import { rebootMsMax } from '../../../base/machines/status.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { RebootResponse } from '../../../node/api/operation-response-schemas.ts'
+import type { MachineRow } from '../../../node/api/response-schemas.ts'
 import { confirm } from '../cluster/prompt.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { countText } from '../format.ts'
@@ -61,19 +62,38 @@ export const reboot = defineCommand({
 /** Without `named`, reboots all machines. */
 async function start(args: GlobalArguments, named: readonly string[]): Promise<RebootResponse> {
   const node = openNode(args)
-  let machines = [...named]
   for (const each of named) await printPrediction(args, { machine: [each], drain: 'copied' })
-  if (named.length === 0) {
-    await printPrediction(args, { drain: 'copied' })
-    const known = await node.listMachines()
-    // A machine that is switched off boots anyway before it gets work.
-    machines = known.machines.flatMap(({ id, status }) =>
-      ['left', 'off'].includes(status) ? [] : id,
+  if (named.length === 0) await printPrediction(args, { drain: 'copied' })
+  const known = (await node.listMachines()).machines.filter(({ status }) => status !== 'left')
+  // A machine that is switched off boots anyway before it gets work.
+  const machines =
+    named.length > 0 ? [...named] : known.flatMap(({ id, status }) => (status === 'off' ? [] : id))
+  if (!args.json) {
+    const chosen = machines.flatMap(
+      (word) =>
+        known.find(({ name }) => name === word) ??
+        known.find(({ id }) => id.startsWith(word)) ??
+        [],
     )
+    args.environment.stderr(describePlan([...new Set(chosen)], (await node.getNode()).machineId))
   }
-  if (!args.json) args.environment.stderr([`${countText(machines.length, 'machine')} will reboot`])
   await confirm(args)
   return node.startReboot({ machines })
+}
+
+function describePlan(chosen: readonly MachineRow[], ownId: string): string[] {
+  const ready = chosen.filter(({ status }) => status === 'ready')
+  const absent = chosen.flatMap(({ name, status }) =>
+    status === 'ready' ? [] : `${name} (${status})`,
+  )
+  const leftOut = absent.length === 0 ? '' : `; left out: ${listNames(absent)}`
+  const count = `${countText(ready.length, 'machine')} will reboot${leftOut}`
+  const own = ready.find(({ id }) => id === ownId)
+  if (own === undefined) return [count]
+  return [
+    count,
+    `you are connected to ${own.name}, which will reboot. That does not stop the reboot; to follow it again, run "jangada machine reboot"`,
+  ]
 }
 
 /** Prints each change, until the reboot ends. Resolves with the last response. */
@@ -111,6 +131,7 @@ function describeProgress(response: RebootResponse): string[] {
   const lines = machines.flatMap(({ name, state, skipReason }, index) => {
     if (state === 'waiting') return []
     if (state === 'skipped') return `${name} is left out: ${skipReason}`
+    if (state === 'failed') return `${name} has not completed its turn`
     if (state !== 'rebooted') return `${name} is ${state}`
     const position = machines.slice(0, index + 1).filter((each) => each.state === state).length
     return `${name} has rebooted (${position} of ${machines.length})`
