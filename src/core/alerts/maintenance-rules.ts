@@ -1,15 +1,6 @@
 /** The alert rules about rolling reboots and upgrades. Their problems name no machine, so no drain silences them. */
 import { rebootMsMax } from '../../base/machines/status.ts'
-import type { Maintenance } from '../upgrade/maintenance.ts'
-import { resumeOrCancel } from '../upgrade/reboot.ts'
-import { describeNextCommands } from '../upgrade/requests.ts'
 import type { AlertRule } from './rule.ts'
-
-function* operationsOf({ reboot, upgrade }: Maintenance) {
-  if (reboot !== undefined) yield { ...reboot, kind: 'reboot', commands: resumeOrCancel }
-  if (upgrade !== undefined)
-    yield { ...upgrade, kind: 'upgrade', commands: describeNextCommands(upgrade) }
-}
 
 export const maintenanceStopped: AlertRule = {
   name: 'JangadaMaintenanceStopped',
@@ -18,7 +9,7 @@ export const maintenanceStopped: AlertRule = {
   plural: 'reboots and upgrades have stopped',
   command: 'jangada status',
   *problems({ maintenance }) {
-    for (const { kind, state, reason, commands } of operationsOf(maintenance)) {
+    for (const { kind, state, reason, commands } of maintenance) {
       if (state !== 'failed') continue
       yield {
         subject: kind,
@@ -37,7 +28,7 @@ export const maintenanceWaiting: AlertRule = {
   plural: 'reboots and upgrades cannot continue',
   command: 'jangada status',
   *problems({ maintenance }) {
-    for (const { kind, state, reason, commands, machine = '' } of operationsOf(maintenance)) {
+    for (const { kind, state, reason, commands, machine = '' } of maintenance) {
       if (state !== 'running' || reason === '') continue
       yield {
         // The hold time begins again with each machine.

@@ -9,7 +9,7 @@ import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
-import type { Maintenance } from '../upgrade/maintenance.ts'
+import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import type { VolumeFacts } from '../volumes/copies.ts'
 
 export interface JobFacts extends JobStatusRecord {
@@ -23,6 +23,12 @@ export interface JobFacts extends JobStatusRecord {
 
 interface ScheduleFacts extends Pick<ScheduleStatusRecord, 'jobs' | 'lastRun' | 'skips'> {
   readonly name: string
+}
+
+/** The last rolling reboot, or the last upgrade. */
+interface MaintenanceFacts extends Pick<UpgradeRecord, 'state' | 'reason' | 'machine'> {
+  readonly kind: string
+  readonly commands: string
 }
 
 interface UnplacedUnit {
@@ -73,7 +79,7 @@ export interface ClusterFacts {
   > & {
     readonly key: string
   })[]
-  readonly maintenance: Maintenance
+  readonly maintenance: readonly MaintenanceFacts[]
   readonly isStoreFull: boolean
   readonly systemImageMaxAgeDays: number
   readonly jobs: readonly JobFacts[]

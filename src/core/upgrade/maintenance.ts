@@ -1,10 +1,19 @@
 /** What alerts, events and the status need to know about rolling reboots and upgrades. */
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { RebootRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { resumeOrCancel } from './reboot.ts'
+import { describeNextCommands } from './requests.ts'
 
 export interface Maintenance {
   readonly reboot?: RebootRecord | undefined
   readonly upgrade?: UpgradeRecord | undefined
+}
+
+/** Each record, with the commands that continue or end its work. */
+export function* operationsOf({ reboot, upgrade }: Maintenance) {
+  if (reboot !== undefined) yield { ...reboot, kind: 'reboot', commands: resumeOrCancel }
+  if (upgrade !== undefined)
+    yield { ...upgrade, kind: 'upgrade', commands: describeNextCommands(upgrade) }
 }
 
 /**

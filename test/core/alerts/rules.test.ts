@@ -22,6 +22,7 @@ import {
   maintenanceWaiting,
 } from '../../../src/core/alerts/maintenance-rules.ts'
 import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
+import { operationsOf } from '../../../src/core/upgrade/maintenance.ts'
 import { startReboot } from '../../../src/core/upgrade/reboot.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
@@ -42,7 +43,7 @@ const healthy: ClusterFacts = {
   subnets: [],
   addresses: [],
   backupTargets: [],
-  maintenance: {},
+  maintenance: [],
   isStoreFull: false,
   systemImageMaxAgeDays: 90,
   jobs: [],
@@ -279,7 +280,8 @@ t.test('a reboot or an upgrade that has failed or waits is a problem of no machi
   const started = startReboot({ reboot: undefined, upgrade: undefined, lost: [] }, ['a'])
   const subjects = (state: 'running' | 'failed' | 'done', reason: string) => {
     const progress = { state, reason, machine: 'a' }
-    const maintenance = { reboot: { ...started, ...progress }, upgrade: progress as UpgradeRecord }
+    const records = { reboot: { ...started, ...progress }, upgrade: progress as UpgradeRecord }
+    const maintenance = [...operationsOf(records)]
     return [maintenanceStopped, maintenanceWaiting].map((rule) =>
       problemsOf(rule, { maintenance }).map((each) => each.machine ?? each.subject),
     )

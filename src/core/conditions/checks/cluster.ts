@@ -4,7 +4,6 @@ import { shortIdDigits } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { cutText, listNames } from '../../../base/text/text.ts'
 import type { ConditionType, MachineRecord } from '../../records/schemas/machine.ts'
-import { type Maintenance, plannedAbsence } from '../../upgrade/maintenance.ts'
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
@@ -15,7 +14,7 @@ export interface CheckedCluster {
   readonly inspections: ReadonlyMap<string, Inspection>
   /** `failureTolerance` is null without a leader. */
   readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
-  readonly maintenance: Maintenance
+  readonly plannedAbsence: (machine: MachineRecord) => 'rebooting' | 'drained' | undefined
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
   readonly unsaved: UnsavedData
@@ -54,7 +53,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
     ...checkWholeCluster(cluster, ready),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
-    ...of(lost, (machine) => [absences[plannedAbsence(machine, cluster.maintenance) ?? 'lost']]),
+    ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
       return inspection === undefined ? [machineSilent] : checkMachine(inspection)

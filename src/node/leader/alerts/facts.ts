@@ -28,6 +28,7 @@ import {
   volumeStores,
 } from '../../../core/records/keyspace.ts'
 import { defaults } from '../../../core/records/settings.ts'
+import { operationsOf } from '../../../core/upgrade/maintenance.ts'
 import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
@@ -190,10 +191,9 @@ export class FactSource {
   }
 
   #maintenance(): ClusterFacts['maintenance'] {
-    return {
-      reboot: this.#views.reboots.get('current')?.value,
-      upgrade: this.#views.upgrades.get('current')?.value,
-    }
+    const reboot = this.#views.reboots.get('current')?.value
+    const upgrade = this.#views.upgrades.get('current')?.value
+    return [...operationsOf({ reboot, upgrade })]
   }
 
   #jobs(): ClusterFacts['jobs'] {
