@@ -77,7 +77,7 @@ const [parts] = kinds
 const kindOf = (name) => kinds.findLast(({ suffix }) => name.endsWith(suffix))
 
 /** A file that simulates clusters or needs root is slow if it takes longer than this. */
-const quickSecondsMax = 10
+const quickSecondsMax = 8
 /** These files are in the quick group whatever they take, so that it reaches every real part. */
 const smokeDirectory = 'test/smoke/'
 

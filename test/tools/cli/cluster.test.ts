@@ -458,7 +458,12 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   t.same(drained, {
     code: 0,
     out: 'n2: 2 units to move\nn2: 1 unit to move\nn2 is drained\n',
-    err: '',
+    // The fixture has no voters.
+    err: `Without n2:
+  a.service starts on another machine
+  all.service stays down: it is global
+  b.service starts on another machine
+  The quorum is lost.\n`,
   })
   t.match((await jangada('machines --full')).out, /n2 +ready, draining/)
   t.match((await jangada('events')).out, /n2 is being drained: its units move to other machines/)
@@ -579,7 +584,10 @@ t.test('the drain of a lost machine fails at its deadline', async (t) => {
   })
   t.equal(drained.code, 1)
   t.equal(nowMs, 8000)
-  t.match(drained.err, /^n2 is lost and still has 1 unit\nnext: .*jangada machine rm n2 --force/)
+  t.match(
+    drained.err,
+    /^Without n2:\n(?: .*\n)+n2 is lost and still has 1 unit\nnext: .*jangada machine rm n2 --force/,
+  )
 })
 
 t.test(

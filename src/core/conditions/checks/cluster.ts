@@ -14,6 +14,7 @@ export interface CheckedCluster {
   readonly inspections: ReadonlyMap<string, Inspection>
   /** `failureTolerance` is null without a leader. */
   readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
+  readonly plannedAbsence: (machine: MachineRecord) => 'rebooting' | 'drained' | undefined
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
   readonly unsaved: UnsavedData
@@ -52,7 +53,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
     ...checkWholeCluster(cluster, ready),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
-    ...of(lost, ({ drain }) => [drain === undefined ? machineLost : machineInMaintenance]),
+    ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
       return inspection === undefined ? [machineSilent] : checkMachine(inspection)
@@ -95,6 +96,13 @@ const machineInMaintenance = finding(
   'the machine is drained, and sends no heartbeats',
   'switch it on; then: jangada machine undrain NAME',
 )
+const machineRebooting = finding(
+  'warning',
+  'MachineRebooting',
+  'the machine reboots in its turn',
+  'wait until it is back: jangada status',
+)
+const absences = { lost: machineLost, drained: machineInMaintenance, rebooting: machineRebooting }
 const machineSilent = finding(
   'error',
   'MachineSilent',

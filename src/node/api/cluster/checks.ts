@@ -5,6 +5,7 @@ import { findUnsavedData } from '../../../core/backups/coverage.ts'
 import { checkCluster } from '../../../core/conditions/checks/cluster.ts'
 import type { Inspection } from '../../../core/conditions/checks/inspection.ts'
 import { backupTargets, receivers } from '../../../core/records/keyspace.ts'
+import { plannedAbsence } from '../../../core/upgrade/maintenance.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { waitAtMost } from '../../../ports/clock.ts'
 import { inspectCall } from '../../agent/status/inspection.ts'
@@ -12,6 +13,7 @@ import { readDataUsers } from '../../backups/coverage.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { readMaintenance } from '../../cluster-state/maintenance.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { shortMachineIdsOf } from '../../workloads/units/short-machine-ids.ts'
 import type { ApiContext } from '../context.ts'
@@ -60,6 +62,7 @@ export const checkRoutes = (context: ApiContext): Route[] => [
 
 async function runChecks(context: ApiContext): Promise<ChecksResponse> {
   const records = await readClusterWithFiles(context)
+  const maintenance = await readMaintenance(context.store, records.revision)
   const machines = [...records.machines.values()]
   const ready = machines.filter((machine) => statusOf(machine) === 'ready')
   const [inspections, quorum] = await Promise.all([inspectAll(context, ready), readQuorum(context)])
@@ -75,6 +78,7 @@ async function runChecks(context: ApiContext): Promise<ChecksResponse> {
       machines,
       inspections,
       quorum,
+      plannedAbsence: (machine) => plannedAbsence(machine, maintenance),
       isStoreFull,
       hasReceivers,
       shortIds,

@@ -14,11 +14,13 @@ import {
   jobStatuses,
   members,
   quotaAlarm,
+  reboots,
   schedules,
   scheduleStatuses,
   services,
   serviceStatuses,
   subnets,
+  upgrades,
   users,
   volumeOperations,
   volumes,
@@ -26,6 +28,7 @@ import {
   volumeStores,
 } from '../../../core/records/keyspace.ts'
 import { defaults } from '../../../core/records/settings.ts'
+import { operationsOf } from '../../../core/upgrade/maintenance.ts'
 import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
@@ -81,6 +84,8 @@ export class FactSource {
       schedules: new RecordView(schedules, ignoreChange),
       scheduleStatuses: new RecordView(scheduleStatuses, ignoreChange),
       settings: new RecordView(clusterSettings, ignoreChange),
+      reboots: new RecordView(reboots, ignoreChange),
+      upgrades: new RecordView(upgrades, ignoreChange),
       quota: new RecordView(quotaAlarm, ignoreChange),
     }
   }
@@ -160,6 +165,7 @@ export class FactSource {
         ...each,
         key: targetKeyOf(each.url),
       })),
+      maintenance: this.#maintenance(),
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
       systemImageMaxAgeDays:
         this.#views.settings.get('cluster')?.value.systemImageMaxAgeDays ??
@@ -182,6 +188,12 @@ export class FactSource {
         return service?.kind === 'counted' ? service.project : undefined
       },
     }
+  }
+
+  #maintenance(): ClusterFacts['maintenance'] {
+    const reboot = this.#views.reboots.get('current')?.value
+    const upgrade = this.#views.upgrades.get('current')?.value
+    return [...operationsOf({ reboot, upgrade })]
   }
 
   #jobs(): ClusterFacts['jobs'] {

@@ -79,6 +79,8 @@ export interface CurrentTurn {
   readonly id: string
   /** The image to which the machine is upgraded. Undefined in a rolling reboot. */
   readonly change: { readonly to: Release; readonly manifest: ImageManifest } | undefined
+  /** As in the record of a rolling reboot. */
+  readonly mayStopUnits?: boolean
   /** A further reason why the drain is not complete. It is asked last, so it sees the moves that have just ended. */
   readonly findUnfinishedWork?: () => Promise<string | undefined>
   /** All machines, as they are at the time of the call. */
@@ -249,7 +251,11 @@ export class TurnSteps {
     // Once the reboot is recorded, the failover waits for the machine.
     const awaited = current.turn.stage === 'drain' && model.findAwaitedFailover(machine.id)
     if (awaited) return `volume ${awaited} may have to fail over to ${machine.name}`
-    const why = await findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
+    const why = await findDrainObstacle(cluster, machine, {
+      clock: context.clock,
+      waitsForJobs,
+      mayStopUnits: current.mayStopUnits === true,
+    })
     return why ?? current.findUnfinishedWork?.()
   }
 
