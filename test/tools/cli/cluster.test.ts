@@ -436,6 +436,13 @@ t.test('an unreachable local node results in a hint; a remote node needs a token
   })
 })
 
+/** The fixture has no voters. */
+const withoutN2 = `Without n2:
+  a.service starts on another machine
+  all.service stays down: it is global
+  b.service starts on another machine
+  The quorum is lost.\n`
+
 t.test('drain prints how many units remain to be moved, until there are none', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2'), machine(ids.n3, 'n3'))
@@ -458,12 +465,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   t.same(drained, {
     code: 0,
     out: 'n2: 2 units to move\nn2: 1 unit to move\nn2 is drained\n',
-    // The fixture has no voters.
-    err: `Without n2:
-  a.service starts on another machine
-  all.service stays down: it is global
-  b.service starts on another machine
-  The quorum is lost.\n`,
+    err: withoutN2,
   })
   t.match((await jangada('machines --full')).out, /n2 +ready, draining/)
   t.match((await jangada('events')).out, /n2 is being drained: its units move to other machines/)
