@@ -19,6 +19,7 @@ export interface SchedulerView {
      * there. Empty if the volume was never created.
      */
     holdersOf(volume: string): ReadonlyMap<MachineId, number>
+    hasRecord(volume: string, machine: MachineId): boolean
   }
   readonly groups: {
     /** The units with this `Group=` that are wanted (should be on a machine), sorted by name. */

@@ -23,6 +23,8 @@ export interface MachineReport {
   readonly state: 'working' | 'ready' | 'failed'
   /** The reason for the state `failed`. Empty in the other states. */
   readonly reason: string
+  /** It has accepted the request to reboot, so no obstacle can hold it up any more. */
+  readonly isRebooting?: boolean
   readonly isEngineReachable: boolean
   readonly activeUnits: readonly string[]
 }
@@ -129,6 +131,7 @@ function reboot(facts: TurnFacts, bootId: string): TurnStep {
   if (report === undefined)
     return waitAtMost(rebootMsMax, facts, `${machine.name} is not back from its reboot`)
   if (waitedMs >= rebootMsMax) return { kind: 'fail', reason: `${machine.name} does not reboot` }
+  if (report.isRebooting) return { kind: 'reboot', bootId }
   // The cluster may have changed since the reboot was recorded, for example during a pause.
   const next: TurnStep =
     drainObstacle === undefined ? { kind: 'reboot', bootId } : wait(drainObstacle)

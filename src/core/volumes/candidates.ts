@@ -1,7 +1,6 @@
 /** Finds the machines to which a bundle may go. */
 import type { MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
-import { isBeforeDeadline } from '../placement/constraints/drain.ts'
 import type { Explainer } from '../placement/explain.ts'
 import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
 import type { Candidate, Situation } from './begin.ts'
@@ -54,7 +53,10 @@ export function* candidatesIn(
   for (const machine of snapshot.machines) {
     const { id, status, drain, power } = machine
     const hasDisk = recordOf(id)?.durable === true
-    const mayTakeOver = isBeforeDeadline(machine) && status === 'ready' && hasDisk && !power
+    // A drain that leaves its volumes behind would not pass these on.
+    const passesOn =
+      drain === 'replacing' && !machine.isDrainOverdue && recordOf(id)?.drain?.volumes !== 'none'
+    const mayTakeOver = passesOn && status === 'ready' && hasDisk && !power
     if (mayTakeOver && !refusals.get(id) && !labelRefusal(recordOf(id))) onlyDrained.add(id)
     const state = status !== 'ready' ? 'is not ready' : drain !== 'none' ? 'is drained' : undefined
     const problem = state ?? (hasDisk ? undefined : 'has no disk')

@@ -62,6 +62,7 @@ export class MachineReboot {
       bootId,
       state: work?.state ?? 'working',
       reason: work?.reason ?? '',
+      ...(this.#isRebooting && { isRebooting: true }),
       isEngineReachable: agent?.isEngineReachable ?? false,
       activeUnits: activeStates.slice(0, reportedUnitsMax).map(({ unit }) => unit),
     }

@@ -64,6 +64,7 @@ export const upgradeImageCall = defineCall({
     bootId: Type.String({ maxLength: 1024 }),
     state: Type.Union([Type.Literal('working'), Type.Literal('ready'), Type.Literal('failed')]),
     reason: Type.String({ maxLength: 4096 }),
+    isRebooting: Type.Optional(Type.Boolean()),
     isEngineReachable: Type.Boolean(),
     activeUnits: Type.Array(Type.String({ maxLength: 1024 }), { maxItems: reportedUnitsMax }),
   }),

@@ -241,9 +241,15 @@ t.test('a cancelled reboot does not wait for an obstacle, and then reboot after 
   systemOf(first!).reboot = async () => undefined
   await start(cluster, [first!])
   await until(cluster, 'the reboot is recorded', () => recordOf(cluster)?.turn?.stage === 'reboot')
+  await cluster.runFor(2000)
   second!.losePower()
   await cluster.runFor(5000)
   await request(cluster, 'POST', '/v1/reboot/cancel')
+  await cluster.runFor(3000)
+  t.same(drained(cluster), [first!.name], 'a machine that is shutting down stays drained')
+  // The new process knows nothing of the request.
+  first!.crash()
+  first!.start()
   await untilDone(cluster)
   t.same(drained(cluster), [])
 })

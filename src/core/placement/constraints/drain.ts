@@ -24,7 +24,7 @@ export const drain: Constraint<{ readonly kind: 'draining' }> = {
   },
 }
 
-export const isBeforeDeadline = (machine: SchedulerMachine): boolean =>
+const isBeforeDeadline = (machine: SchedulerMachine): boolean =>
   machine.drain === 'replacing' && machine.isDrainOverdue !== true
 
 /** A job's instances do not start, because the move of their volume would wait for each of them. */
@@ -42,10 +42,9 @@ export function mayStartInDrain(
     group === undefined
       ? []
       : [...cluster.groups.membersOf(group), ...cluster.groups.unloadedWithVolumes(group)]
-  const isOnlyHere = (volume: string): boolean => {
-    const holders = cluster.volumes.holdersOf(volume)
-    return holders.size === 1 && holders.has(machine.id)
-  }
+  // Without a record, the tie could end within the plan, when the volume's only user is removed.
+  const isOnlyHere = (volume: string): boolean =>
+    cluster.volumes.hasRecord(volume, machine.id) && cluster.volumes.holdersOf(volume).size === 1
   const followed = new Set([unit])
   for (const { rules } of followed) {
     for (const name of rules.machineOf) {

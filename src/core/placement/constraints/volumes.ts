@@ -83,6 +83,10 @@ export class Volumes {
     return this.#holders.get(volume) ?? noMachines
   }
 
+  hasRecord(volume: string, machine: MachineId): boolean {
+    return this.#records.has(`${machine}/${volume}`)
+  }
+
   /** Counts a volume record from the store. */
   addRecord({ name, machine }: SchedulerVolume): void {
     if (this.#records.has(`${machine}/${name}`)) return

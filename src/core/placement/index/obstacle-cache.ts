@@ -301,9 +301,10 @@ export class ObstacleCache {
    */
   #volumeLocations({ needs }: SchedulerUnit): string {
     if (needs.volumes === undefined) return ''
-    return needs.volumes
-      .map((name) => [...this.#cluster.volumes.holdersOf(name).keys()].toSorted().join())
-      .join(';')
+    const { volumes } = this.#cluster
+    const locationsOf = (name: string): string[] =>
+      Array.from(volumes.holdersOf(name).keys(), (id) => `${id} ${volumes.hasRecord(name, id)}`)
+    return needs.volumes.map((name) => locationsOf(name).toSorted().join()).join(';')
   }
 
   #makeKey(unit: SchedulerUnit): string {

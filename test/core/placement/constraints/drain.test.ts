@@ -188,3 +188,14 @@ t.test(
     t.match(checkPlan({ ...before, volumes: [] }, plan(before).decisions), [{ rule: 'drain' }])
   },
 )
+
+t.test('a volume without a record ties no unit to a draining machine', async (t) => {
+  const data = { volumes: ['data'] }
+  const old = unitName('old.service')
+  const { decisions } = plan({
+    machines: [machine(1, {}, 'ready', 'replacing')],
+    units: [unit(old, {}, true, data), unit('new.service', { replaces: [old] }, true, data)],
+    placements: [{ unit: old, machine: id(1) }],
+  })
+  t.same(decisions, [])
+})
