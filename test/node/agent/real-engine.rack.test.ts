@@ -354,7 +354,38 @@ await t.test(
   },
 )
 
-// The next four tests mostly wait, so they run at the same time.
+// This test hides a directory of the engine, so no other may run beside it.
+await t.test('the text of the engine shows whose fault a failed start is', async (t) => {
+  const faultOfStart = async (unit: string, command: string) => {
+    place(unit, command)
+    await untilState(unit, 'failed/failed')
+    const { run, message } = stateOf(unit)!
+    unplace(unit)
+    // A mount must not hide the directory of a container that is being removed.
+    await untilState(unit, '')
+    return { fault: run.state === 'failed-to-start' ? run.fault : run.state, message }
+  }
+  t.has(await faultOfStart('no-command.service', 'busybox:jangada /missing'), { fault: 'file' })
+  const nested = '-v /usr/share:/a:ro -v /etc:/a/missing busybox:jangada true'
+  t.has(
+    await faultOfStart('nested.service', nested),
+    { fault: 'unknown' },
+    'the file made this read-only',
+  )
+  const root = await rack.sh('n1', ['docker', 'info', '--format', '{{.DockerRootDir}}'])
+  const directory = `${root.trim()}/containers`
+  for (const [unit, options] of Object.entries({
+    'read-only.service': 'ro',
+    'full.service': 'nr_inodes=1',
+  })) {
+    await rack.sh('n1', ['mount', '-t', 'tmpfs', '-o', options, 'none', directory])
+    const { fault, message } = await faultOfStart(unit, 'busybox:jangada true')
+    await rack.sh('n1', ['umount', directory])
+    t.equal(fault, 'machine', `${unit}: ${message}`)
+  }
+})
+
+// All further tests mostly wait, so they run at the same time.
 t.jobs = 4
 
 /** Empty while the agent has no list of the containers, which happens when a busy engine answers late. */
@@ -583,34 +614,4 @@ t.test('a container has its secrets before its first process starts', async (t) 
   await until(deps.clock, removed, async () =>
     (await rack.sh('n1', ['ls', directory])) === '' ? true : undefined,
   )
-})
-
-await t.test('the text of the engine shows whose fault a failed start is', async (t) => {
-  const faultOfStart = async (unit: string, command: string) => {
-    place(unit, command)
-    await untilState(unit, 'failed/failed')
-    const { run, message } = stateOf(unit)!
-    unplace(unit)
-    // A mount must not hide the directory of a container that is being removed.
-    await untilState(unit, '')
-    return { fault: run.state === 'failed-to-start' ? run.fault : run.state, message }
-  }
-  t.has(await faultOfStart('no-command.service', 'busybox:jangada /missing'), { fault: 'file' })
-  const nested = '-v /usr/share:/a:ro -v /etc:/a/missing busybox:jangada true'
-  t.has(
-    await faultOfStart('nested.service', nested),
-    { fault: 'unknown' },
-    'the file made this read-only',
-  )
-  const root = await rack.sh('n1', ['docker', 'info', '--format', '{{.DockerRootDir}}'])
-  const directory = `${root.trim()}/containers`
-  for (const [unit, options] of Object.entries({
-    'read-only.service': 'ro',
-    'full.service': 'nr_inodes=1',
-  })) {
-    await rack.sh('n1', ['mount', '-t', 'tmpfs', '-o', options, 'none', directory])
-    const { fault, message } = await faultOfStart(unit, 'busybox:jangada true')
-    await rack.sh('n1', ['umount', directory])
-    t.equal(fault, 'machine', `${unit}: ${message}`)
-  }
 })
