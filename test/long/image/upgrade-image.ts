@@ -166,7 +166,7 @@ await t.test('the machine is drained, and reboots with the new image', async (t)
   }
   t.match(
     await jangada(rack, 'n1', 'boot', 'image', 'ls'),
-    /\njangada +second .*\njangada\.previous /,
+    /\njangada +amd64 +second .*\njangada\.previous /,
   )
   if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
   if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
