@@ -54,6 +54,7 @@ export function predictRestore(
     (a, b) =>
       Number(a.isOnSite) - Number(b.isOnSite) ||
       Number(a.hasFailedVerification) - Number(b.hasFailedVerification) ||
+      Number(a.verifiedAgoMs === undefined) - Number(b.verifiedAgoMs === undefined) ||
       Number(a.isBehind) - Number(b.isBehind) ||
       a.lacks.length + a.excluded.length - (b.lacks.length + b.excluded.length) ||
       a.lossMs - b.lossMs,

@@ -33,13 +33,14 @@ export function* findRisks(
   const affordable = Math.ceil(costMax / (facts.machines.length + facts.snapshot.units.length))
   const risks = new Map<string, Risk>()
   for (const { id, name: machine } of suspects.slice(0, affordable)) {
-    // No deployment changes the quorum, and its loss would hide all other reasons.
     const loss = {
       machines: new Set([id]),
       blobs: new Set<string>(),
       presenceOn: () => 'present' as const,
+      // No deployment changes the quorum, and its loss would hide all other reasons.
+      keepsQuorum: true,
     }
-    const { services } = yield* predictLoss(facts, { ...loss, keepsQuorum: true })
+    const { services } = yield* predictLoss(facts, loss)
     for (const { service, outcome, brokenPromise, isPending, reason, hint } of services) {
       const isOwn = own.has(service)
       const breaksPromise = brokenPromise !== undefined && !isPending

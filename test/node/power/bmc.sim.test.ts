@@ -310,3 +310,15 @@ t.test('an image upgrade sets a network boot, and cycles a machine that hangs', 
   await images.waitFor(cluster, 'done')
   t.same(machine.bmc.commands, ['netboot', 'off', 'netboot', 'on'])
 })
+
+t.test('a rolling reboot cycles a machine that hangs, too', async (t) => {
+  const cluster = await images.startCluster({ seed: 1, size: 4, netbooted: [3] })
+  const machine = cluster.machines[3]!
+  await addBmcs(cluster, machine)
+  await set(cluster, { 'power-on-timeout-seconds': '20', admission: 'auto' })
+  images.systemOf(machine).reboot = async () => machine.pause()
+  await request(cluster, 'POST', '/v1/reboot', { machines: [machine.name] })
+  await cluster.runFor(60_000)
+  t.ok(machine.bmc.commands.includes('off'))
+  t.match(await eventMessages(cluster, 'machine.reboot-changed').then(String), '1 rebooted')
+})

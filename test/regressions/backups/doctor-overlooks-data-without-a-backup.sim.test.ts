@@ -33,3 +33,17 @@ await t.test('a host path is in no backup, and that is known without a quorum', 
   for (const machine of cluster.machines.slice(1)) machine.losePower()
   t.match(await doctor(), 'backups cannot have all data of wiki.service\n')
 })
+
+await t.test(
+  'the site survives only with a backup that has all data, and was read back',
+  async (t) => {
+    const { cluster: site } = await f.startWithWorker()
+    const whatIf = () => jangada(site, 'machine what-if --site')
+    await f.backUp(site)
+    t.match(await whatIf(), { code: 3, out: 'No backup has been read back' })
+    t.match(await jangada(site, 'backup verify'), { code: 0 })
+    t.match(await whatIf(), { code: 0 })
+    await f.deployProject(site, 'shop', ['orders'])
+    t.match(await whatIf(), { code: 3, out: 'lacks orders' })
+  },
+)

@@ -55,7 +55,7 @@ export const siteLossSchema = namedSchema(
   'What is left if all machines are gone for good.',
   {
     survives: boolean(
-      'A current backup elsewhere has all data that is not excluded, and no verification has failed.',
+      'A current backup elsewhere has all data that is not excluded, and the last verification has succeeded.',
     ),
     restore: Optional(
       Type.Object(

@@ -109,9 +109,10 @@ async function answerForSite(context: ApiContext): Promise<SiteLoss> {
     context.clock.wallMs(),
   )
   if (restore === undefined) return { survives: false }
-  const { lacks, isOnSite, isBehind, hasFailedVerification } = restore
+  const { lacks, isOnSite, isBehind, hasFailedVerification, verifiedAgoMs } = restore
+  const isVerified = verifiedAgoMs !== undefined && !hasFailedVerification
   return {
-    survives: lacks.length === 0 && !isOnSite && !isBehind && !hasFailedVerification,
+    survives: lacks.length === 0 && !isOnSite && !isBehind && isVerified,
     restore,
   }
 }

@@ -38,6 +38,7 @@ export async function riskLines(node: NodeClient, project: string): Promise<stri
     lines.push(
       `warning: ${countText(others, 'other service')} would not survive the loss of a machine`,
     )
+  if (!isComplete) lines.push('the loss of some machines was not checked')
   if (others > 0 || !isComplete)
     lines.push('next, with a token without limits: jangada machine what-if')
   return lines

@@ -4321,7 +4321,7 @@ export interface SilencesResponse {
 
 /** What is left if all machines are gone for good. */
 export interface SiteLoss {
-  /** A current backup elsewhere has all data that is not excluded, and no verification has failed. */
+  /** A current backup elsewhere has all data that is not excluded, and the last verification has succeeded. */
   survives: boolean
   /** The newest backup of the best target. Absent if there is none. */
   restore?: {
