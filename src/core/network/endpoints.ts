@@ -27,6 +27,7 @@ export interface Claims {
 }
 
 export interface PlacedOverlayUnit extends Claims {
+  readonly revision?: string | undefined
   /** The container's host name, unless that is its id. Called only for a new container, because it parses the file. */
   readonly hostname: () => string | undefined
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
@@ -126,7 +127,7 @@ export function containerRecordsOf(
 type Target = EndpointRecord | BackendRecord
 
 function newRecords(
-  { unit, service, project, settings, machine, hostname }: PlacedOverlayUnit,
+  { unit, service, project, settings, machine, hostname, revision }: PlacedOverlayUnit,
   address: string,
   containerId: string,
 ): ContainerRecords {
@@ -151,7 +152,13 @@ function newRecords(
     names: [...new Set([...aliases, ...ownNames])],
   }))
   if (settings.hosts !== undefined)
-    endpoints.push({ ...endpoint, network: proxyNetwork, names: [], hosts: [...settings.hosts] })
+    endpoints.push({
+      ...endpoint,
+      network: proxyNetwork,
+      names: [],
+      hosts: [...settings.hosts],
+      ...(revision && { revision }),
+    })
   return {
     endpoints,
     backends: settings.ports.length > 0 ? [{ ...target, ports: [...settings.ports] }] : [],

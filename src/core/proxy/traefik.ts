@@ -2,15 +2,12 @@
  * Everything that is specific to Traefik: the unit file of the managed proxy, and the file with its routes.
  * `docs/decisions/network.md` has the reasons for the options.
  */
-import {
-  acmeChallengePath,
-  isOwnedBy,
-  proxyNetwork,
-  type ProxySettings,
-} from '../../base/network/proxy.ts'
+import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
+import { backendNameOf, routerNameOf } from './names.ts'
+import { type Route, routesOf } from './routes.ts'
 
 /** Where the proxy finds its routes. Traefik reads JSON as YAML, and ignores the other files of the directory. */
 export const routesFile = { directory: '/etc/jangada', name: 'routes.yaml' } as const
@@ -102,20 +99,6 @@ export interface RoutesInput {
   readonly node: string
 }
 
-/** The ready containers of the host name's owner, whose own files have that name. */
-function backendsByHost({ hosts, endpoints }: RoutesInput): [string, string[]][] {
-  const offers = endpoints.flatMap((endpoint) =>
-    endpoint.isReady ? (endpoint.hosts ?? []).map((each) => ({ ...each, endpoint })) : [],
-  )
-  const byHost = Map.groupBy(offers, ({ host }) => host)
-  return hosts.map((record) => [
-    record.host,
-    (byHost.get(record.host) ?? [])
-      .filter(({ endpoint }) => isOwnedBy(record, endpoint))
-      .map(({ endpoint, port }) => `${endpoint.address}:${port}`),
-  ])
-}
-
 /** Traefik answers 503 for a service without servers. */
 const serviceWith = (backends: readonly string[], passHostHeader = true) => ({
   loadBalancer: {
@@ -124,7 +107,21 @@ const serviceWith = (backends: readonly string[], passHostHeader = true) => ({
   },
 })
 
-/** The content of `routesFile`. The names of the proxy's own routers have a character that no host name has. */
+/** Each revision has its own load balancer, so that Traefik counts its requests separately. */
+function servicesOf(route: Route): Record<string, object> {
+  if (route.servers.length === 0) return { [routerNameOf(route)]: serviceWith([]) }
+  const groups = Map.groupBy(route.servers, ({ endpoint: { service, revision = 'none' } }) =>
+    backendNameOf({ ...route, service, revision }),
+  )
+  const backends = [...groups].toSorted(([a], [b]) => (a < b ? -1 : 1))
+  const weighted = { services: backends.map(([name, { length }]) => ({ name, weight: length })) }
+  const services: Record<string, object> = { [routerNameOf(route)]: { weighted } }
+  for (const [name, servers] of backends)
+    services[name] = serviceWith(servers.map(({ endpoint, port }) => `${endpoint.address}:${port}`))
+  return services
+}
+
+/** The content of `routesFile`. */
 export function routesText(input: RoutesInput): string {
   const routers: Record<string, object> = {
     // So the proxy is healthy only when it has read this file.
@@ -138,9 +135,10 @@ export function routesText(input: RoutesInput): string {
   }
   const services: Record<string, object> = { own_acme: serviceWith([input.node], false) }
   const common = { entryPoints: ['https'], middlewares: ['headers', 'retry'], tls: {} }
-  for (const [host, backends] of backendsByHost(input).toSorted(([a], [b]) => (a < b ? -1 : 1))) {
-    routers[host] = { ...common, rule: `Host(\`${host}\`)`, service: host }
-    services[host] = serviceWith(backends)
+  for (const route of routesOf(input.hosts, input.endpoints)) {
+    const name = routerNameOf(route)
+    routers[name] = { ...common, rule: `Host(\`${route.host}\`)`, service: name }
+    Object.assign(services, servicesOf(route))
   }
   const middlewares = {
     // Traefik 3.7.1 replaces a client's X-Forwarded-For and X-Real-Ip, but passes on its Forwarded.

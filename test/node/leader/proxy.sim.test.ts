@@ -17,6 +17,7 @@ import type { SimulatedMachine } from '../../sim/machine.ts'
 import { callApi } from '../../support/call-api.ts'
 import { testEnvironment } from '../../tools/cli/fixture.ts'
 import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
+import { serversIn } from '../../support/routes-file.ts'
 
 t.setTimeout(300_000)
 
@@ -33,12 +34,7 @@ const web = (hostNames: string[], isHealthy = true) => ({
 const fileOn = ({ proxyFiles }: SimulatedMachine): string | undefined =>
   proxyFiles.contentAt('/run/secrets-of/jangada-proxy@.service/routes.yaml')
 
-/** Undefined if the machine has no route for the host name. */
-function backendsOn(machine: SimulatedMachine, host: string): string[] | undefined {
-  type Services = Record<string, { loadBalancer: { servers: { url: string }[] } }>
-  const { http } = JSON.parse(fileOn(machine) ?? '{}') as { http?: { services: Services } }
-  return http?.services[host]?.loadBalancer.servers.map(({ url }) => url.slice('http://'.length))
-}
+const backendsOn = (machine: SimulatedMachine, host: string) => serversIn(fileOn(machine), host)
 
 const containersOf = ({ machines }: SimulatedCluster, prefix: string) =>
   machines.flatMap((machine) =>

@@ -83,6 +83,8 @@ const endpointSchema = Type.Object({
   ...memberFields,
   /** Only on the proxy's network: the `ServiceHost=` of the container's own file. */
   hosts: Type.Optional(Type.Array(Type.Object({ host: text, port }))),
+  /** Only on the proxy's network: the id of the container's revision. An instance of a job has none. */
+  revision: Type.Optional(text),
 })
 export type EndpointRecord = Type.Static<typeof endpointSchema>
 

@@ -301,6 +301,7 @@ export class OverlayPlanner {
     if (unit === undefined || machine === undefined || !model.placements.get(id, name)) return
     const placed = {
       ...claimsOf(model, unit),
+      revision: unit.revision,
       machine,
       subnet: this.#subnets.get(id),
       state: model.states.get(id, name)?.value,
