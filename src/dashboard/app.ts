@@ -13,6 +13,7 @@ import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machi
 import { unitPage } from './pages/units.ts'
 import { whatIfPage } from './pages/what-if.ts'
 import { join, mark, status } from './parts.ts'
+import { hostsPage } from './pages/hosts.ts'
 
 const { a, b, div, footer, header, img, main, nav, p, span } = tags
 
@@ -20,6 +21,7 @@ const { a, b, div, footer, header, img, main, nav, p, span } = tags
 const tabs = {
   cluster: 'Cluster',
   applications: 'Applications',
+  hosts: 'Hosts',
   machines: 'Machines',
   jobs: 'Jobs',
   events: 'Events',
@@ -96,6 +98,8 @@ function pageOf({ page, frame }: View): Markup {
       return projectPage(page, frame)
     case 'unit':
       return unitPage(page, frame)
+    case 'hosts':
+      return hostsPage(page)
     case 'jobs':
       return jobsPage(page)
     case 'job':

@@ -39,3 +39,12 @@ export interface HostOwner {
 
 export const isOwnedBy = (claim: HostOwner, { service, project }: HostOwner): boolean =>
   claim.project === project && (project !== undefined || claim.service === service)
+
+/** `shop.example.com`, or `shop.example.com/api`. */
+export const routeText = ({
+  host,
+  path,
+}: {
+  readonly host: string
+  readonly path: string
+}): string => (path === '/' ? host : host + path)

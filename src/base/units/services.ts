@@ -30,6 +30,11 @@ export const pointerOn = <Unit, Behind extends { readonly machines: readonly str
 export const isStuck = ({ phase }: { readonly phase: string }): boolean =>
   phase === 'paused' || phase === 'blocked'
 
+/** Whether a service that is `progressing` has passed its deadline. */
+export const isStalled = (status: {
+  readonly progress?: { readonly isStalled: boolean }
+}): boolean => status.progress?.isStalled === true
+
 /** What each kind of `waitsFor` in a service's status says about its unit. */
 export const waitTexts = {
   start: 'is not ready yet',

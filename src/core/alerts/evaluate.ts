@@ -87,7 +87,7 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
   const isOverflowing = firing.has(overflowSubject)
   if (isOverflowing && overflow !== undefined) ongoing.set(overflowSubject, overflow)
   const group = overflow === undefined || isOverflowing ? admitted : [...admitted, overflow]
-  const mayNotify = nowMs - input.lastGroupMs.firing >= groupIntervalMs
+  const mayNotify = nowMs - input.lastGroupMs.firing >= (rule.groupIntervalMs ?? groupIntervalMs)
   const begun = (mayNotify && longestDueMs >= groupWaitMs ? group : []).map((problem) => {
     const ageMs = nowMs - (presentSinceMs.get(problem.subject) ?? nowMs)
     const alert = alertOf(rule, problem, Math.max(0, Math.round(wallMs - ageMs)))

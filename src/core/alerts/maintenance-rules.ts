@@ -1,4 +1,4 @@
-/** The alert rules about rolling reboots and upgrades. Their problems name no machine, so no drain silences them. */
+/** The alert rules about long operations. The problems of reboots and upgrades name no machine, so no drain silences them. */
 import { rebootMsMax } from '../../base/machines/status.ts'
 import type { AlertRule } from './rule.ts'
 
@@ -20,6 +20,10 @@ export const maintenanceStopped: AlertRule = {
   },
 }
 
+/** The hold time begins again with each machine. */
+export const maintenanceStageOf = (work: { readonly kind: string; readonly machine?: string }) =>
+  `${work.kind}:${work.machine ?? ''}`
+
 export const maintenanceWaiting: AlertRule = {
   name: 'JangadaMaintenanceWaiting',
   severity: 'warning',
@@ -31,11 +35,27 @@ export const maintenanceWaiting: AlertRule = {
     for (const { kind, state, reason, commands, machine = '' } of maintenance) {
       if (state !== 'running' || reason === '') continue
       yield {
-        // The hold time begins again with each machine.
-        subject: `${kind}:${machine}`,
+        subject: maintenanceStageOf({ kind, machine }),
         summary: `the rolling ${kind} cannot continue`,
         description: `${reason}. Next: correct this, or run ${commands}`,
       }
     }
   },
+}
+
+/** Each advance changes the subject, and so begins the hold time again. Some steps of restic report no progress for long. */
+export const operationStalled: AlertRule = {
+  name: 'JangadaOperationStalled',
+  severity: 'warning',
+  forMs: 3_600_000,
+  plural: 'drains, moves and backups make no progress',
+  command: 'jangada status',
+  hasFacts: ({ operations }) => operations !== undefined,
+  problems: ({ operations = [] }) =>
+    operations.map(({ stage, title, next, machine }) => ({
+      subject: stage,
+      summary: `${title} makes no progress`,
+      description: `For an hour, ${title} has not advanced. Next: ${next}`,
+      ...(machine && { machine }),
+    })),
 }

@@ -11,6 +11,7 @@ import type { UserRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import type { VolumeFacts } from '../volumes/copies.ts'
+import type { JudgedRoute } from '../proxy/health.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */
@@ -29,6 +30,17 @@ interface ScheduleFacts extends Pick<ScheduleStatusRecord, 'jobs' | 'lastRun' | 
 interface MaintenanceFacts extends Pick<UpgradeRecord, 'state' | 'reason' | 'machine'> {
   readonly kind: string
   readonly commands: string
+}
+
+/** A drain, a move or a backup that is in progress. */
+export interface RunningOperation extends Pick<Problem, 'machine'> {
+  /** Identifies the operation, and changes whenever it advances. */
+  readonly stage: string
+  /** Public, such as `the drain of n2`. */
+  readonly title: string
+  readonly sinceMs: number
+  /** The command that tells more. */
+  readonly next: string
 }
 
 interface UnplacedUnit {
@@ -89,6 +101,10 @@ export interface ClusterFacts {
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
   readonly services: readonly ServiceStatus[]
+  readonly statusOf: (service: string) => ServiceStatus | undefined
+  /** Both are undefined if they could not be read. */
+  readonly routes?: readonly JudgedRoute[] | undefined
+  readonly operations?: readonly RunningOperation[] | undefined
   readonly volumes: VolumeFacts
   /** Undefined until this leader has made its first prediction. */
   readonly brokenPromises?: readonly BrokenPromise[] | undefined
@@ -120,6 +136,8 @@ export interface AlertRule {
   readonly severity: AlertRecord['severity']
   /** A problem must last this long without interruption before its alert fires, as with `for` in Prometheus. */
   readonly forMs: number
+  /** Replaces the usual minimum time between two notifications about new alerts. */
+  readonly groupIntervalMs?: number
   /** The text after the count in the title of a notification about several problems, such as `machines are lost`. */
   readonly plural: string
   /** The command that lists all problems of the rule. */

@@ -19,10 +19,10 @@ import {
   subnetSettingsIgnored,
   systemImageOld,
 } from './machine-rules.ts'
-import { maintenanceStopped, maintenanceWaiting } from './maintenance-rules.ts'
+import { maintenanceStopped, maintenanceWaiting, operationStalled } from './maintenance-rules.ts'
 import { wouldNotSurvive } from './promise-rules.ts'
 import type { AlertRule } from './rule.ts'
-import { unitFailing, unitNotPlaced } from './unit-rules.ts'
+import { rolloutStalled, unitFailing, unitNotPlaced } from './unit-rules.ts'
 import {
   poolFillingUp,
   poolUnwritable,
@@ -32,8 +32,10 @@ import {
   volumeFirstCopySlow,
   volumeOperationFailing,
 } from './volume-rules.ts'
+import { hostDown } from './host-rules.ts'
 
 export const rules: readonly AlertRule[] = [
+  hostDown,
   quorumAtRisk,
   addressUnassigned,
   machineLost,
@@ -43,11 +45,13 @@ export const rules: readonly AlertRule[] = [
   engineFailing,
   unitFailing,
   unitNotPlaced,
+  rolloutStalled,
   hostCertificateExpiring,
   backupOverdue,
   backupFailed,
   maintenanceStopped,
   maintenanceWaiting,
+  operationStalled,
   jobBlocked,
   jobFailed,
   jobNotPlaced,

@@ -1,7 +1,8 @@
 /** The alert rules about units. Their texts never quote the reason in a status, which may contain a unit's output. */
-import { isStuck } from '../../base/units/services.ts'
+import { isStalled, isStuck } from '../../base/units/services.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Problem, AlertRule } from './rule.ts'
+import { firstCauseOf } from '../rollout/first-cause.ts'
 
 /**
  * A service in a crash loop is ready now and then, so it counts as failing for this long after each restart. This time
@@ -15,8 +16,18 @@ export const unitFailing: AlertRule = {
   forMs: 120_000,
   plural: 'services are failing',
   command: 'jangada status',
-  *problems({ services, commonWallMs }) {
-    for (const status of services) yield problemOf(status, commonWallMs)
+  *problems(facts) {
+    for (const status of facts.services) {
+      const problem = problemOf(status, facts.commonWallMs)
+      const cause = problem && firstCauseOf(status.service, facts)
+      if (problem === undefined || cause === undefined || cause.service === status.service)
+        yield problem
+      else
+        yield {
+          ...problem,
+          description: `${problem.summary}, probably because ${cause.text}. Next: ${cause.next}`,
+        }
+    }
   },
 }
 
@@ -54,6 +65,28 @@ export const unitNotPlaced: AlertRule = {
     for (const { unit, reason, boundTo: causedBy } of unplacedUnits) {
       const description = `${unit} should run, but ${reason}. Next: jangada why ${unit}`
       yield { subject: unit, unit, summary: `${unit} is not placed`, description, causedBy }
+    }
+  },
+}
+
+export const rolloutStalled: AlertRule = {
+  name: 'JangadaRolloutStalled',
+  severity: 'warning',
+  forMs: 0,
+  plural: 'services make no progress',
+  command: 'jangada status',
+  *problems(facts) {
+    for (const status of facts.services) {
+      const { service } = status
+      const cause = isStalled(status) ? firstCauseOf(service, facts) : undefined
+      yield (
+        cause && {
+          subject: service,
+          unit: service,
+          summary: `${service} makes no progress`,
+          description: `${service} has passed its progress deadline: ${cause.text}. Next: ${cause.next}`,
+        }
+      )
     }
   },
 }

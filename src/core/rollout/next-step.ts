@@ -104,6 +104,7 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
     isChanging: changes.isChanging || created.length + moves.size > 0,
     isStopping: isRemoving || request?.desired === 'loaded',
     applied: request?.request ?? previous?.applied ?? 0,
+    wallMs: input.wallMs,
   })
   const isEmpty = status.phase === 'stopped' && units.where(hasRecord).length === 0
   const wakeAtMs = Math.min(watch.wakeAtMs ?? Infinity, memory.wakeAtMs ?? Infinity)

@@ -15,6 +15,8 @@ import {
   type TimedReplica,
 } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
+import { progressOf } from './progress.ts'
+import { serviceOf } from '../../base/units/services.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
 
@@ -23,6 +25,7 @@ const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000, operator
 /** The store does not record the end of every unit, for example of a host unit. An exit counts after this time anyway. */
 const exitMs = 5000
 const reasonMax = 1024
+const dependenciesMax = 64
 
 export interface JudgedReplica extends TimedReplica {
   /** Undefined if the replica does not keep the service from being ready. */
@@ -38,6 +41,7 @@ export interface StatusInput {
   /** The step creates, starts, stops or moves units, so `replicas` is about to be outdated. */
   readonly isChanging: boolean
   readonly applied: number
+  readonly wallMs: number
   /** A service that must stop before this one. */
   readonly stoppingDependent: string | undefined
   readonly dependencyWaitOf: DependencyWaitOf
@@ -78,7 +82,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
   const completed = replicas.where(countsAsCompleted).length
   const restarted = replicas.lowest(latestRestartFirst)
   const lastRestart = restarted && { unit: restarted.unit.name, atMs: restarted.restartedMs ?? 0 }
-  return {
+  return withDetails(input, replicas, {
     v: 1,
     service: name,
     observed,
@@ -96,6 +100,27 @@ export function statusOf(input: StatusInput): ServiceStatus {
     ...(finished !== undefined && { finished }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),
+  })
+}
+
+/** Adds the deadline, and the facts that `first-cause.ts` follows. */
+function withDetails(
+  { service, units, wallMs }: StatusInput,
+  replicas: Rows<JudgedReplica>,
+  status: ServiceStatus,
+): ServiceStatus {
+  const { waitsFor } = status
+  const { rules } = replicas.of(waitsFor?.unit ?? '')[0] ?? replicas.where(isLaunched)[0] ?? {}
+  const progress = progressOf(status, service.status, wallMs, rules?.update?.delayMs ?? 0)
+  const dependsOn = new Set(rules?.startConditions.map(({ unit }) => serviceOf(unit)))
+  dependsOn.delete(service.name)
+  const lostMachine =
+    waitsFor?.kind === 'machine' && units.of(waitsFor.unit)[0]?.lostMachines.toSorted()[0]
+  return {
+    ...status,
+    ...(lostMachine && { waitsFor: { ...waitsFor, lostMachine } }),
+    ...(progress && { progress }),
+    ...(dependsOn.size > 0 && { dependsOn: [...dependsOn].slice(0, dependenciesMax) }),
   }
 }
 

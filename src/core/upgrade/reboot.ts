@@ -36,6 +36,7 @@ export interface RebootSituation {
 export function startReboot(
   { reboot, upgrade, lost }: RebootSituation,
   machines: readonly string[],
+  startedMs: number,
 ): RebootRecord {
   requireNoReboot(reboot)
   if (upgrade !== undefined && isUnderWay(upgrade, lost)) {
@@ -53,6 +54,7 @@ export function startReboot(
     sets: [],
     attempt: (reboot?.attempt ?? 0) + 1,
     absent: [...lost],
+    startedMs,
   }
 }
 

@@ -9,7 +9,7 @@ import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
-import { mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
+import { age, mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
 import { volumeTable } from './lists.ts'
 
 const { a, b, div, p, span } = tags
@@ -40,7 +40,14 @@ export const serviceTable = (
 ): Markup =>
   listTable(items, ({ name }) => name, [
     { title: 'Name', cell: linkOf },
-    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    {
+      title: 'State',
+      cell: ({ health, state, sinceMs }) =>
+        join(
+          status(health, state),
+          sinceMs !== null && span({ class: 'note' }, 'began ', age(sinceMs, ' ago')),
+        ),
+    },
     {
       title: 'Ready',
       style: 'number',
@@ -78,8 +85,8 @@ export const applicationsPage = ({ applications }: ApplicationsPage): Markup =>
 
 /** Shows how far a service is, and what it waits for. Nothing is shown for a service at rest. */
 export function progressBanner(service: ServiceItem): Markup | false {
-  const { health, state, progress, waitsFor } = service
-  if (!['progressing', 'paused', 'blocked'].includes(state)) return false
+  const { health, state, progress, waitsFor, sinceMs } = service
+  if (!['progressing', 'stalled', 'paused', 'blocked'].includes(state)) return false
   const { wanted, updated, ready } = progress
   // The status does not say which units are not ready. In an update, they are the newest ones.
   const done = Math.max(0, updated - (wanted - ready))
@@ -94,6 +101,7 @@ export function progressBanner(service: ServiceItem): Markup | false {
     p(
       b(shownProse(`${nameOf(service)} is ${state}`)),
       ` · ${counts.filter(Boolean).join(', ')}`,
+      sinceMs !== null && join(' · began ', age(sinceMs, ' ago')),
       note(waitsFor),
     ),
     progressBar(nameOf(service), parts, wanted === 0 ? 0 : Math.floor((100 * done) / wanted)),

@@ -44,10 +44,15 @@ function verdictOf(
   if (frame.isCounting) return ['off', 'Counting the units…']
   const is = (count: number, noun: string, state: string): string[] =>
     count === 0 ? [] : [`${countText(count, noun)} ${count === 1 ? 'is' : 'are'} ${state}`]
-  const failures = [...is(machines.bad, 'machine', 'lost'), ...is(units.bad, 'unit', 'failing')]
+  const failures = [
+    ...is(details?.hostsDown ?? 0, 'host name', 'down'),
+    ...is(machines.bad, 'machine', 'lost'),
+    ...is(units.bad, 'unit', 'failing'),
+  ]
   if (failures.length > 0) return ['bad', failures.join(', ')]
   const [problem] = [
     ...is(details?.stuck ?? 0, 'service', 'paused or blocked'),
+    ...is(details?.stalled ?? 0, 'service', 'stalled'),
     ...is(details?.alerts.items[0]?.health === 'bad' ? firing : 0, 'alert', 'firing'),
   ]
   if (problem !== undefined) return ['bad', problem]
@@ -99,7 +104,18 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, silences, racks, addresses, backups, jobs, applications, events, graphs }: Details,
+  {
+    alerts,
+    silences,
+    operations,
+    racks,
+    addresses,
+    backups,
+    jobs,
+    applications,
+    events,
+    graphs,
+  }: Details,
   machines: number,
   frame: PageChrome,
 ): Markup {
@@ -109,6 +125,7 @@ function detailsOf(
   return join(
     alerts.total > 0 && alertList(alerts, maySilence),
     silences.total > 0 && silenceList(silences, maySilence),
+    operations.total > 0 && operationCard(operations),
     card(
       'Applications',
       applications.pages > 1 &&
@@ -149,6 +166,26 @@ function detailsOf(
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
   )
 }
+
+const operationCard = ({ items }: Details['operations']): Markup =>
+  card(
+    'In progress',
+    code('jangada status'),
+    ul(
+      { class: 'reasons' },
+      items.map(({ title, sinceMs, isStalled }) =>
+        li(
+          span({ class: 'status' }, mark(isStalled ? 'bad' : 'waiting')),
+          join(
+            title.replace(/^t/, 'T'),
+            ' began ',
+            age(sinceMs, ' ago'),
+            isStalled ? ', and makes no progress.' : '.',
+          ),
+        ),
+      ),
+    ),
+  )
 
 function backupLine({ startedMs, verifiedMs, hasFailed }: Details['backups'][number]): Markup {
   const when = (atMs: number | null) => (atMs === null ? 'never' : age(atMs, ' ago'))

@@ -73,6 +73,8 @@ import { publicRoutes } from './status/public.ts'
 import { docsRoutes } from './static/docs.ts'
 import { compileSchema } from './validator.ts'
 import { backupRoutes, backupTaskRoutes } from './cluster/backups.ts'
+import { hostRoutes } from './network/hosts.ts'
+import { operationRoutes } from './status/operations.ts'
 
 export type { RouteGroup } from './route.ts'
 
@@ -148,6 +150,8 @@ const mainRoutes = [
   registryRoutes,
   secretRoutes,
   caRoutes,
+  hostRoutes,
+  operationRoutes,
   certificateRoutes,
   acmeChallengeRoutes,
   checkRoutes,

@@ -174,10 +174,10 @@ function isHealthy(
 const isLasting = (unit: UnitRecord | undefined): unit is UnitRecord =>
   unit?.desired === 'launched' && unit.ended === undefined && !isJobInstance(unit)
 
-const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
+export const isMovedByDrain = (unit: UnitRecord | undefined): unit is UnitRecord =>
   unit !== undefined && unit.ended === undefined && !unitFileOf(unit).isGlobal
 
-const isJobInstance = (unit: UnitRecord | undefined): boolean =>
+export const isJobInstance = (unit: UnitRecord | undefined): boolean =>
   unit !== undefined && unitFileOf(unit).job !== undefined
 
 /** Whether the unit's file restricts which machines may run it. */

@@ -68,6 +68,7 @@ import { autoscale } from './autoscale/autoscale.ts'
 import { volume } from './volumes/volume.ts'
 import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
+import { hosts } from './network/hosts.ts'
 
 const service = defineGroup('service', 'List services, and manage their revisions and their size', [
   serviceLs,
@@ -129,6 +130,7 @@ const cluster = defineGroup('cluster', 'Configure, upgrade and repair the cluste
 export const commands: readonly CommandModule[] = [
   compose,
   ps,
+  hosts,
   status,
   logs,
   exec,

@@ -4,6 +4,7 @@ export const overview = `Usage: jangada COMMAND [OPTIONS]
 Every day
   compose      Deploy and manage the application of a Compose file
   ps           List services, their health and their addresses
+  hosts        List host names, their state and their certificates
   status       Show the state of the cluster, or of units
   logs         Print the output of containers
   exec         Run a command in a container

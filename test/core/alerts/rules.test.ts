@@ -51,6 +51,7 @@ const healthy: ClusterFacts = {
   unplacedUnits: [],
   unplacedInstances: [],
   services: [],
+  statusOf: () => undefined,
   volumes: volumeFactsOf({
     volumes: [],
     sets: [],
@@ -277,7 +278,7 @@ t.test('the settings of a subnet are ignored on a link with another prefix lengt
 })
 
 t.test('a reboot or an upgrade that has failed or waits is a problem of no machine', async (t) => {
-  const started = startReboot({ reboot: undefined, upgrade: undefined, lost: [] }, ['a'])
+  const started = startReboot({ reboot: undefined, upgrade: undefined, lost: [] }, ['a'], 0)
   const subjects = (state: 'running' | 'failed' | 'done', reason: string) => {
     const progress = { state, reason, machine: 'a' }
     const records = { reboot: { ...started, ...progress }, upgrade: progress as UpgradeRecord }

@@ -31,11 +31,11 @@ t.test('a standby reboots before its owner, and one failure domain after the oth
 
 const idle = { reboot: undefined, upgrade: undefined, lost: [] }
 const turn = { stage: 'reboot' as const, bootId: 'first', units: [] }
-const rebooting: RebootRecord = { ...startReboot(idle, ids), machine: 'b', turn }
+const rebooting: RebootRecord = { ...startReboot(idle, ids, 0), machine: 'b', turn }
 
 t.test('no request ends the wait for a machine that is rebooting', async (t) => {
   const situation = { ...idle, reboot: rebooting, lost: ['b'] }
-  t.throws(() => startReboot(situation, ids), /in progress/)
+  t.throws(() => startReboot(situation, ids, 0), /in progress/)
   t.has(cancelReboot(situation), { state: 'running', machine: 'b', turn })
   t.same(resumeReboot(situation), { ...rebooting, attempt: 2 })
 })

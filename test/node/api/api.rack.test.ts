@@ -523,6 +523,8 @@ await t.test('certificates', async (t) => {
     hosts: [{ host: 'shop.test' }],
     certificates: [{ name: 'localhost' }],
   })
+  t.match(await api.call('listHosts'), { hosts: [{ host: 'shop.test' }] })
+  await api.call('listOperations')
   await api.call('deleteCertificate', { path: ['localhost'] })
 })
 

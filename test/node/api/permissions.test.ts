@@ -402,6 +402,7 @@ const monitorPaths = [
   '/v1/metrics/history',
   '/v1/metrics/loads',
   '/v1/names',
+  '/v1/operations',
   '/v1/quorum',
   '/v1/schedules',
   '/v1/services',

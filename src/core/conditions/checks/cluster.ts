@@ -7,6 +7,7 @@ import type { ConditionType, MachineRecord } from '../../records/schemas/machine
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
+import type { JudgedRoute } from '../../proxy/health.ts'
 
 export interface CheckedCluster {
   readonly machines: readonly MachineRecord[]
@@ -18,6 +19,9 @@ export interface CheckedCluster {
   readonly isStoreFull: boolean
   readonly hasReceivers: boolean
   readonly unsaved: UnsavedData
+  readonly routes: readonly JudgedRoute[]
+  /** The services and operations that have passed their deadlines. */
+  readonly stalled: readonly string[]
   /** The short ids of machines in unit files, each with one of its units. */
   readonly shortIds: ReadonlyMap<string, string>
 }
@@ -51,6 +55,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   const isWorker = ({ roleCeiling }: MachineRecord): number => Number(roleCeiling === 'worker')
   return groupFindings([
     ...checkWholeCluster(cluster, ready),
+    ...checkApplications(cluster),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
     ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
@@ -143,6 +148,18 @@ function* checkWholeCluster(
     const problem = `the machines run different versions of Jangada: ${listNames(versions)}`
     yield finding('warning', 'MixedVersions', problem, 'jangada cluster upgrade status')
   }
+}
+
+/** All routes share one finding, so that they cannot displace those of the machines. It ends up in bug reports, so it has no host name. */
+function* checkApplications({ routes, stalled }: CheckedCluster): Generator<Finding> {
+  const [first, ...others] = routes.filter(({ state }) => state === 'down')
+  if (first?.cause !== undefined) {
+    const more = others.length === 0 ? '' : `; "jangada hosts" lists ${others.length} more`
+    const problem = `a host name of ${first.owner} is down: ${first.cause.text}${more}`
+    yield finding('error', 'HostDown', problem, first.cause.next)
+  }
+  if (stalled.length > 0)
+    yield finding('warning', 'Stalled', `no progress with ${listNames(stalled)}`, 'jangada status')
 }
 
 function* checkBackups({ hasTarget, volumes, leftOut }: UnsavedData): Generator<Finding> {

@@ -136,10 +136,23 @@ export const serviceStatusSchema = Type.Object({
       kind: Type.Enum(['start', 'rollout', 'stop', 'dependency', 'operator', 'machine', 'failure']),
       /** Only for `dependency`: the unit that does not meet its condition. */
       awaited: Type.Optional(text),
+      /** Only for `machine`: the lost machine on which the unit is placed. */
+      lostMachine: Type.Optional(hexId),
       /** It may quote a command line or the output of a container. */
       reason: text,
     }),
   ),
+  /** Only while `progressing`. Each advance moves the deadline. `mostReady` is the highest `counts.ready` since the last one. */
+  progress: Type.Optional(
+    Type.Object({
+      sinceMs: timeMs,
+      deadlineMs: timeMs,
+      isStalled: Type.Boolean(),
+      mostReady: count,
+    }),
+  ),
+  /** The other services in the `DependsOn=` of one launched unit: that of `waitsFor`, or else the first. */
+  dependsOn: Type.Optional(Type.Array(text)),
   /** The update has paused at this failure, and no unit has proved `revision` since. The unit may be gone. */
   failed: Type.Optional(Type.Object({ unit: text, revision: text })),
   /** The last revision with which all units were ready. */

@@ -160,5 +160,6 @@ export const rebootSchema = Type.Object({
   attempt: count,
   /** The machines that were lost at that request. The reboot does not wait for them. */
   absent: machineIds,
+  startedMs: timeMs,
 })
 export type RebootRecord = Type.Static<typeof rebootSchema>

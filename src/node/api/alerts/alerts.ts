@@ -18,7 +18,7 @@ import {
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import { readUnitVisibility, type Permissions } from '../../workloads/permissions.ts'
+import { readUnitVisibility, unitNamesIn, type Permissions } from '../../workloads/permissions.ts'
 import { redactingPermissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -117,15 +117,21 @@ async function listAlerts(context: ApiContext, permissions: Permissions): Promis
   const stale = stalenessOf(await readMemberView(context))
   const { items, revision } = await listAll(store, alerts.range, 'local')
   const all = items.flatMap((item) => alerts.read(item)?.value ?? [])
-  const { isVisible } = await readUnitVisibility(
+  const { isVisible, redactOthers } = await readUnitVisibility(
     store,
     permissions,
-    all.map(({ unit }) => unit),
+    all.flatMap(({ unit, description }) => [unit, ...unitNamesIn(description)]),
   )
   const visible =
     permissions.limits === undefined
       ? all
-      : all.filter(({ unit }) => unit !== '' && isVisible(unit))
+      : all
+          .filter(({ unit }) => unit !== '' && isVisible(unit))
+          .map((alert) => ({
+            ...alert,
+            summary: redactOthers(alert.summary),
+            description: redactOthers(alert.description),
+          }))
   const timers = await listRecords(store, alertTimers, 'local', { at: revision })
   const ended = new Set(
     timers.flatMap(({ key, value }) =>

@@ -21,6 +21,11 @@ import { list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import { readQuorum } from '../members/quorum.ts'
 import { nullable, type Shape } from '../responses.ts'
 import { type Route, route } from '../route.ts'
+import { readJudgedRoutes } from '../../cluster-state/route-health.ts'
+import { readOperationRows } from '../status/operations.ts'
+import { readServiceRows } from '../services/rows.ts'
+import { isStalled } from '../../../base/units/services.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** For all machines together. Those that have not answered by then count as silent. */
 const inspectionsMsMax = 30_000
@@ -83,12 +88,23 @@ async function runChecks(context: ApiContext): Promise<ChecksResponse> {
       hasReceivers,
       shortIds,
       unsaved,
+      routes: await readJudgedRoutes(context),
+      stalled: await readStalled(context),
     }),
     checked: ready.flatMap(({ id, name }) => {
       const found = inspections.get(id)
       return found ? { name, kernel: found.kernel, engine: found.engine?.version ?? null } : []
     }),
   }
+}
+
+async function readStalled(context: ApiContext): Promise<string[]> {
+  const services = await readServiceRows(timeSlicedReader(context))
+  const operations = await readOperationRows(context)
+  return [
+    ...services.filter(isStalled).map(({ name }) => name),
+    ...operations.filter((each) => each.isStalled).map(({ title }) => title),
+  ]
 }
 
 function shortIdsIn({ units }: ClusterRecords): ReadonlyMap<string, string> {

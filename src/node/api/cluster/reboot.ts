@@ -59,7 +59,9 @@ export const rebootRoutes = (context: ApiContext): Route[] => [
       const ids = body.machines.map(
         (each) => (cluster.machines.get(each) ?? findMachine(cluster, each)).id,
       )
-      return changeReboot(context, 'started', (situation) => startReboot(situation, ids))
+      return changeReboot(context, 'started', (situation) =>
+        startReboot(situation, ids, context.clock.wallMs()),
+      )
     },
   }),
   route({

@@ -18,6 +18,7 @@ export const pagePaths = {
   events: '/events',
   members: '/members',
   boots: '/boots',
+  hosts: '/hosts',
   volumes: '/volumes',
   'what-if': '/what-if',
   keys: '/keys',
@@ -96,6 +97,7 @@ export type Page =
   | EventsPage
   | MembersPage
   | BootsPage
+  | HostsPage
   | VolumesPage
   | WhatIfPage
   | KeysPage
@@ -185,6 +187,8 @@ export interface ServiceItem {
   readonly health: Health
   readonly state: string
   readonly progress: Readonly<Record<'wanted' | 'updated' | 'ready', number>>
+  /** Since when it is progressing. */
+  readonly sinceMs: number | null
   /** Why it is not ready, or empty. */
   readonly waitsFor: string
   /** The revisions that its units have, and its first few addresses. Both need the scope `read`. */
@@ -255,6 +259,14 @@ export interface ClusterPage {
         readonly applications: Paged<ServiceItem>
         /** The number of services that are paused or blocked. */
         readonly stuck: number
+        readonly stalled: number
+        readonly hostsDown: number
+        /** The drains, moves, backups, reboots and upgrades that are in progress. */
+        readonly operations: Paged<{
+          readonly title: string
+          readonly sinceMs: number
+          readonly isStalled: boolean
+        }>
         readonly events: readonly EventItem[]
         readonly graphs: readonly Graph[] | undefined
       }
@@ -528,6 +540,25 @@ export interface BootsPage {
     | undefined
   readonly boots: Paged<BootItem>
   readonly silentNodes: readonly string[]
+}
+
+/** One route of a host name. */
+export interface HostItem {
+  readonly name: string
+  /** Null for a wildcard. */
+  readonly url: string | null
+  readonly services: readonly string[]
+  /** Null for a redirect. */
+  readonly ready: number | null
+  readonly health: Health
+  readonly state: string
+  readonly note: string
+  readonly certificate: Pick<HostItem, 'health' | 'state' | 'note'>
+}
+
+export interface HostsPage {
+  readonly kind: 'hosts'
+  readonly hosts: Paged<HostItem>
 }
 
 export interface VolumesPage {

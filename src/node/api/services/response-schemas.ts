@@ -25,6 +25,8 @@ export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the lea
       'A global unit counts once for each machine.',
     waitsFor:
       'The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`.',
+    progress:
+      'Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds.',
     registryDigest: 'The digest of the image of the current revision, once it has recorded one.',
     onlyMachine: 'Set if several replicas serve, but all on the machine with this id.',
     lastRestart: 'The unit that was last restarted after a crash, and when, in Unix milliseconds.',

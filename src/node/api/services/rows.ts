@@ -33,6 +33,7 @@ export function serviceRow(
     phase: status.phase,
     counts,
     ...(waitsFor && { waitsFor }),
+    ...(status.progress && { progress: status.progress }),
     ...(registryDigest !== undefined && { registryDigest }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),

@@ -80,7 +80,7 @@ export class AlertController {
       this.#facts = new FactSource(this.#context, this.#leaderTerm, this.#sources)
       this.#facts.start()
     }
-    const facts = this.#facts.read()
+    const facts = await this.#facts.read()
     if (facts === undefined) return
     // A write that fails must not hold up the others.
     const warn = (rule?: string) => (error: unknown) => {

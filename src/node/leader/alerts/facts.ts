@@ -39,6 +39,10 @@ import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import type { Forecast, ForecastInput, ForecastSummary } from './forecast.ts'
 import { targetKeyOf } from '../../backups/tasks.ts'
+import { readOperations } from '../../cluster-state/operations.ts'
+import { readJudgedRoutes } from '../../cluster-state/route-health.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { describeError } from '../../../base/errors.ts'
 
 /** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
 const attachedLine = /^WaitForAttach=true$/m
@@ -95,10 +99,20 @@ export class FactSource {
   }
 
   /** Undefined until all records are read, because incomplete facts would wrongly resolve alerts. */
-  read(): ClusterFacts | undefined {
+  async read(): Promise<ClusterFacts | undefined> {
     const facts = this.#readRecords()
     if (facts === undefined) return undefined
-    return { ...facts, brokenPromises: this.#sources.forecast.update(this.#forecastInput()) }
+    const context = this.#context
+    const warn = (error: unknown): undefined => {
+      if (!this.#leaderTerm.signal.aborted)
+        context.log.warn('cannot read the facts for an alert', { cause: describeError(error) })
+    }
+    return {
+      ...facts,
+      brokenPromises: this.#sources.forecast.update(this.#forecastInput()),
+      routes: await readJudgedRoutes(context).catch(warn),
+      operations: await readOperations(timeSlicedReader(context), facts.machines).catch(warn),
+    }
   }
 
   /** Compares the last prediction with the records as they are now. */
@@ -175,6 +189,7 @@ export class FactSource {
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       services: this.#views.serviceStatuses.values,
+      statusOf: (service) => this.#views.serviceStatuses.get(service)?.value,
       volumes: volumeFactsOf({
         volumes: this.#views.volumes.values,
         sets: this.#views.sets.values,

@@ -204,8 +204,7 @@ export class RolloutController {
       const step = await slices.runToEnd(this.#stepOf(service, memory))
       if (step.status === undefined || (step.isAtRest && units.all.length <= fewRows))
         this.#memories.delete(name)
-      if (step.wakeAtMs === undefined) this.#wakeAtMs.delete(name)
-      else this.#wakeAtMs.set(name, step.wakeAtMs)
+      this.#scheduleNextStep(name, step)
       await this.#handleFailure(service, step.failure)
       if (step.status === undefined && !(await this.#deleteSecrets(service))) return undefined
       const writes = this.imageChecks.addTo(name, units, step)
@@ -216,6 +215,15 @@ export class RolloutController {
       this.#context.log.error('cannot roll a service out', { name, cause: describeError(error) })
       return undefined
     }
+  }
+
+  #scheduleNextStep(name: string, { status, wakeAtMs = Infinity }: Step): void {
+    const { clock } = this.#context
+    const deadlineMs = status?.progress?.isStalled === false ? status.progress.deadlineMs : Infinity
+    const leftMs = Math.max(retryMs, deadlineMs - clock.wallMs())
+    const atMs = Math.min(wakeAtMs, clock.monotonicMs() + leftMs)
+    if (atMs === Infinity) this.#wakeAtMs.delete(name)
+    else this.#wakeAtMs.set(name, atMs)
   }
 
   *#stepOf(service: ServiceSituation, memory: RolloutMemory): Generator<undefined, Step> {

@@ -194,7 +194,7 @@ export class VotersController {
       id,
       machine: machineId(record.machineId),
       caughtUp: this.#memberProgress.isCaughtUp(id, status) && !this.#hasTransferFailed(id),
-      stalled: this.#memberProgress.isStalled(id, status),
+      stalled: this.#memberProgress.isStalled(id),
       match: status.progress.find((each) => each.id === id)?.match ?? 0,
     }
   }

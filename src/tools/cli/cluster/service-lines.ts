@@ -1,5 +1,5 @@
 /** What `jangada status` says about services. It only words the leader's status of each service. */
-import { isStuck, waitTexts } from '../../../base/units/services.ts'
+import { isStalled, isStuck, waitTexts } from '../../../base/units/services.ts'
 import { sumOf } from '../../../base/collections/sum.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
@@ -25,19 +25,24 @@ export function serviceCounts(services: readonly ServiceRow[]): string[][] {
   ]
 }
 
-export const serviceProblems = (services: readonly ServiceRow[]): string[] =>
+export const serviceProblems = (services: readonly ServiceRow[], nowMs: number): string[] =>
   services
-    .filter(isStuck)
-    .flatMap((service) => [stateText(service), `  next: ${nextStepOf(service)}`])
+    .filter((service) => isStuck(service) || isStalled(service))
+    .flatMap((service) => [stateText(service, nowMs), `  next: ${nextStepOf(service)}`])
 
-export const servicesInProgress = (services: readonly ServiceRow[]): string[] =>
-  services.filter(({ phase }) => phase === 'progressing').map(stateText)
+export const servicesInProgress = (services: readonly ServiceRow[], nowMs: number): string[] =>
+  services
+    .filter((service) => service.phase === 'progressing' && !isStalled(service))
+    .map((service) => stateText(service, nowMs))
 
 /** `web@.service is paused, 2 of 3 ready, 1 updated: web@1.service has failed: exit code 1` */
-function stateText({ name, phase, counts, waitsFor }: ServiceRow): string {
+function stateText(service: ServiceRow, nowMs: number): string {
+  const { name, phase, counts, waitsFor, progress } = service
+  const state = isStalled(service) ? 'makes no progress' : `is ${phase}`
+  const since = progress ? ` (began ${agoText(progress.sinceMs, nowMs)})` : ''
   const updated = counts.updated < counts.wanted ? `, ${counts.updated} updated` : ''
   return [
-    `${name} is ${phase}, ${counts.ready} of ${counts.wanted} ready${updated}`,
+    `${name} ${state}${since}, ${counts.ready} of ${counts.wanted} ready${updated}`,
     waitsFor && `${waitsFor.unit === name ? 'it' : waitsFor.unit} ${waitTexts[waitsFor.kind]}`,
     waitsFor?.reason,
   ]
@@ -50,9 +55,9 @@ function nextStepOf({ name, project, phase, waitsFor }: ServiceRow): string {
   if (waitsFor?.unit !== undefined) {
     const command = waitsFor.kind === 'machine' ? 'why' : 'status'
     look =
-      waitsFor.kind === 'dependency'
+      waitsFor.kind === 'dependency' && phase !== 'progressing'
         ? 'start the dependency; "jangada ps --all" lists it'
-        : `jangada ${command} ${waitsFor.unit}`
+        : `jangada ${command} ${waitsFor.awaited ?? waitsFor.unit}`
   }
   if (phase !== 'paused') return look
   const back = project === undefined ? `service rollback ${name}` : `compose rollback -p ${project}`

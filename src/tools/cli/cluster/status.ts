@@ -18,6 +18,9 @@ import {
   servicesInProgress,
   serviceWarnings,
 } from './service-lines.ts'
+import { outageLines } from '../network/hosts.ts'
+import type { HostRow } from '../../../node/api/network/hosts.ts'
+import type { OperationRow } from '../../../node/api/status/operations.ts'
 
 const eventsShown = 5
 const linesMax = 10_000
@@ -49,8 +52,8 @@ export const status = defineCommand({
     if (units.length > 0) return printUnitStatus(args, units, lines)
     const node = openNode(args)
     const report = await readStatus(node, !args.json)
-    const whatIf = args.json ? [] : await readWhatIfRows(node, report)
-    printResult(args, report, clusterLines(report, whatIf, environment.wallMs()))
+    const details = args.json ? {} : await readDetails(node, report)
+    printResult(args, report, clusterLines(report, details, environment.wallMs()))
   },
 })
 
@@ -74,12 +77,30 @@ async function readStatus(node: NodeClient, brief: boolean): Promise<Report> {
   }
 }
 
-/** The status is printed without this row if the leader has no answer, or the caller may not ask. */
-async function readWhatIfRows(node: NodeClient, { stale, leader }: Report): Promise<string[][]> {
-  if (stale !== false || leader === null) return []
-  const summary = await node.getLossSummary().catch((error: unknown) => {
-    if (!isJangadaError(error)) throw error
-  })
+/** The status is printed without a detail if the cluster has no answer, or the caller may not ask. */
+interface Details {
+  readonly whatIf?: readonly string[][]
+  readonly hosts?: readonly HostRow[] | undefined
+  readonly operations?: readonly OperationRow[] | undefined
+}
+
+function ignoreRefusal(error: unknown): undefined {
+  if (!isJangadaError(error)) throw error
+}
+
+/** A node without a quorum may reach no member, and each request would then wait for one. */
+async function readDetails(node: NodeClient, report: Report): Promise<Details> {
+  if (report.stale !== false) return {}
+  return {
+    whatIf: await readWhatIfRows(node, report),
+    hosts: (await node.listHosts().catch(ignoreRefusal))?.hosts,
+    operations: (await node.listOperations().catch(ignoreRefusal))?.operations,
+  }
+}
+
+async function readWhatIfRows(node: NodeClient, { leader }: Report): Promise<string[][]> {
+  if (leader === null) return []
+  const summary = await node.getLossSummary().catch(ignoreRefusal)
   if (summary?.last === undefined) return []
   const { critical, ageMs, isCurrent } = summary.last
   const age = `as of ${durationText(ageMs)} ago`
@@ -105,7 +126,8 @@ function backupText({ startedMs, verifiedMs }: Report['backups'][number], nowMs:
   return `${agoText(startedMs, nowMs)}, ${verified}`
 }
 
-function clusterLines(report: Report, whatIf: readonly string[][], nowMs: number): string[] {
+function clusterLines(report: Report, details: Details, nowMs: number): string[] {
+  const { whatIf = [], hosts = [], operations } = details
   const { node, leader, members, machines, services, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
@@ -137,8 +159,19 @@ function clusterLines(report: Report, whatIf: readonly string[][], nowMs: number
     .map(({ atMs, message }) => `${agoText(atMs, nowMs).padEnd(12)} ${message}`)
   return [
     ...formatColumns(rows),
-    ...section('problems', [...clusterProblems(report), ...serviceProblems(services)]),
-    ...section('in progress', [...maintenanceInProgress(report), ...servicesInProgress(services)]),
+    ...section('problems', [
+      ...hosts.filter(({ state }) => state === 'down').flatMap(outageLines),
+      ...clusterProblems(report),
+      ...operationLines(operations ?? [], true, nowMs),
+      ...serviceProblems(services, nowMs),
+    ]),
+    ...section('in progress', [
+      ...(operations
+        ? operationLines(operations, false, nowMs)
+        : maintenanceLines(report, 'running', 'is not complete')),
+      ...rebootingLines(report),
+      ...servicesInProgress(services, nowMs),
+    ]),
     ...section('warnings', serviceWarnings(services, machines, nowMs)),
     ...section('recent events', recentEvents),
   ]
@@ -169,12 +202,24 @@ const maintenanceLines = (
     : []),
 ]
 
-const maintenanceInProgress = (report: Report): string[] => [
-  ...maintenanceLines(report, 'running', 'is not complete'),
-  ...report.machines
+function operationLines(
+  all: readonly OperationRow[],
+  areStalled: boolean,
+  nowMs: number,
+): string[] {
+  const state = areStalled ? 'makes no progress' : 'is not complete'
+  return all
+    .filter(({ isStalled }) => isStalled === areStalled)
+    .map(
+      ({ title, sinceMs, next }) =>
+        `${title} ${state} (began ${agoText(sinceMs, nowMs)}); see ${next}`,
+    )
+}
+
+const rebootingLines = (report: Report): string[] =>
+  report.machines
     .filter(({ id }) => report.maintenance.rebooting.includes(id))
-    .map(({ name }) => `${name} reboots in its turn`),
-]
+    .map(({ name }) => `${name} reboots in its turn`)
 
 const absenceProblems = ({ machines, maintenance }: Report): string[] =>
   machines.flatMap((machine) => {

@@ -13,7 +13,7 @@ import {
   specOf,
   warningsInFile,
 } from '../../../core/compose/deployment.ts'
-import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
+import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarnings } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
@@ -37,6 +37,8 @@ import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
 import { exitOptions, runUntilExit, waitsForExit } from './until-exit.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 import { withProgress } from '../transfer-progress.ts'
+import type { HostRow } from '../../../node/api/network/hosts.ts'
+import { nameInProject } from '../../../base/units/projects.ts'
 
 export const uploadOptions = {
   build: {
@@ -162,13 +164,15 @@ export const up = defineCommand({
     if (!ready) return
     const hasChanged = response.services.some(({ change }) => change !== 'none')
     if (hasChanged && machines.length > 1) args.environment.stderr(await riskLines(node, plan.name))
-    args.environment.stderr(urlLines(ready))
+    args.environment.stderr(urlLines(plan.name, ready))
   },
 })
 
-const urlLines = ({ services }: ProjectRow): readonly string[] =>
-  services.flatMap(({ service, hosts = [] }) =>
-    hosts.map(({ url, certificate }) => `${service}: ${url} (${certificate.message})`),
+const urlLines = (project: string, hosts: readonly HostRow[]): readonly string[] =>
+  hosts.flatMap(({ services, url, certificate }) =>
+    services.map(
+      (service) => `${nameInProject(project, service)}: ${url} (${certificate.message})`,
+    ),
   )
 
 const orphanWarning = (name: string): string =>

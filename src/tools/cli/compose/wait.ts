@@ -16,6 +16,8 @@ import { printContainers, statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { nameInProject } from '../../../base/units/projects.ts'
 import { hasFailed, isWaitingFor, startFaultOf, waitsForRestart } from '../../../base/units/run.ts'
+import { outageLines } from '../network/hosts.ts'
+import type { HostRow } from '../../../node/api/network/hosts.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
@@ -98,13 +100,13 @@ export class Progress {
 
 /**
  * Waits for the deployment unless `--no-wait` is given, prints the containers, and sets the exit code. Resolves with the
- * project if it is ready, and was printed as a table.
+ * project's routes that are up, if it is ready, and was printed as a table.
  */
 export async function finishDeployment(
   args: WaitArguments,
   node: NodeClient,
   rollout: Rollout,
-): Promise<ProjectRow | void> {
+): Promise<readonly HostRow[] | void> {
   const { environment, json, setExitCode } = args
   const { project, response } = rollout
   environment.stderr((response.warnings ?? []).map((each) => `warning: ${problemText(each)}`))
@@ -115,12 +117,14 @@ export async function finishDeployment(
     ? await waitUntilReady(args, node, rollout)
     : { state: await readState(node, project), code: 0 }
   if (code !== 0) setExitCode(code)
+  const isReady = args.wait && code === 0
+  const hosts = isReady ? await waitForHosts(args, node, state, rollout.start) : undefined
   if (json) return printJson(environment, { ...state, changes: response.services })
   printContainers(
     { environment, legend: true, full: false, fields: 'name,machine,ports,status' },
     state,
   )
-  return code === 0 ? state : undefined
+  return hosts
 }
 
 async function waitUntilReady(
@@ -162,6 +166,42 @@ async function waitUntilReady(
     if (!environment.signal.aborted) continue
     environment.stderr('interrupted; the services still start\n')
     return { state, code: 1 }
+  }
+}
+
+/** The routes follow the containers within this time. */
+const routeLagMs = 5000
+
+/**
+ * Waits until the proxy serves the host names of the started services, which are ready. Resolves with the project's
+ * routes that are up. Reports the others, and sets the exit code.
+ */
+async function waitForHosts(
+  args: WaitArguments,
+  node: NodeClient,
+  state: ProjectRow,
+  start: readonly string[],
+): Promise<readonly HostRow[]> {
+  if (state.services.every(({ hosts }) => hosts === undefined)) return []
+  const { environment } = args
+  const progress = new Progress(args)
+  const isStarted = (service: string): boolean => start.includes(nameInProject(state.name, service))
+  let startingMs = environment.monotonicMs()
+  for (;;) {
+    const { hosts } = await progress.read(() => node.listHosts())
+    const own = hosts.filter(({ project }) => project === state.name)
+    const open = own.filter(
+      ({ cause, services }) => cause !== undefined && services.some(isStarted),
+    )
+    if (open.some((each) => each.state === 'starting')) startingMs = environment.monotonicMs()
+    const isOver = environment.monotonicMs() - startingMs >= routeLagMs || progress.isStalled()
+    if (open.length === 0 || isOver || environment.signal.aborted) {
+      environment.stderr(open.flatMap(outageLines))
+      if (open.length > 0) args.setExitCode(1)
+      return own.filter((each) => each.state === 'up')
+    }
+    progress.show(['host names: waiting for the proxy'])
+    await environment.sleep(pollMs)
   }
 }
 

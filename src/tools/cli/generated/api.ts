@@ -1515,6 +1515,40 @@ export interface HistoryRow {
   }
 }
 
+/** One route of a host name. */
+export interface HostRow {
+  /** The host name. */
+  host: string
+  /** The prefix of the paths; `/` for the whole name. */
+  path: string
+  /** Where clients reach it. */
+  url: string
+  /** The project that owns the name. */
+  project?: string
+  /** The services whose files have the route. */
+  services: readonly string[]
+  /** Where the proxy sends clients. Such a route needs no container. */
+  redirect?: string
+  /** The number of containers that get its requests. */
+  ready: number
+  /** `down`: no container or no proxy is ready. `starting`: the same during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. */
+  state: 'up' | 'starting' | 'stopped' | 'down'
+  /** Why it is `down` or `starting`: the first cause, such as a database. */
+  cause?: string
+  /** The command that tells more about the cause. */
+  next?: string
+  certificate: CertificateState
+}
+
+/** The host names of the cluster. */
+export interface HostsResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  hosts: readonly HostRow[]
+}
+
 /** A machine that stores a system image. */
 export interface ImageNodeRow {
   /** The id of the machine: 32 hex digits. */
@@ -3033,8 +3067,19 @@ export interface ProjectRow {
       kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       awaited?: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      lostMachine?: string
       /** @maxLength 1024 */
       reason: string
+    }
+    /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+    progress?: {
+      /** @min 0 */
+      sinceMs: number
+      /** @min 0 */
+      deadlineMs: number
+      /** @min 0 */
+      mostReady: number
     }
     /**
      * The digest of the image of the current revision, once it has recorded one.
@@ -3791,6 +3836,23 @@ export interface RunTransactionRequest {
   }[]
 }
 
+/** Work that is in progress. */
+export interface RunningOperation {
+  /** For example `the drain of n2`. */
+  title: string
+  /** When it began. In Unix milliseconds. */
+  sinceMs: number
+  /** It has made no progress for so long that an alert fires. */
+  isStalled: boolean
+  /** The command that tells more. */
+  next: string
+}
+
+/** The work that is in progress. */
+export interface RunningOperations {
+  operations: readonly RunningOperation[]
+}
+
 /** A schedule with its next and last run. */
 export interface Schedule {
   /** The name of the schedule. Its jobs are named `NAME-TIME`. */
@@ -3947,8 +4009,19 @@ export interface ServiceRow {
     kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
     /** @maxLength 1024 */
     awaited?: string
+    /** @pattern ^[0-9a-f]{32}$ */
+    lostMachine?: string
     /** @maxLength 1024 */
     reason: string
+  }
+  /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+  progress?: {
+    /** @min 0 */
+    sinceMs: number
+    /** @min 0 */
+    deadlineMs: number
+    /** @min 0 */
+    mostReady: number
   }
   /**
    * The digest of the image of the current revision, once it has recorded one.
@@ -4199,8 +4272,19 @@ export interface ServicesResponse {
       kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       awaited?: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      lostMachine?: string
       /** @maxLength 1024 */
       reason: string
+    }
+    /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+    progress?: {
+      /** @min 0 */
+      sinceMs: number
+      /** @min 0 */
+      deadlineMs: number
+      /** @min 0 */
+      mostReady: number
     }
     /**
      * The digest of the image of the current revision, once it has recorded one.
@@ -7217,6 +7301,16 @@ export abstract class Operations {
   /** Replaces the CA, unless its previous rotation is still in progress. */
   rotateCa(body?: Loose<RotateCaRequest>): Promise<CaRotated> {
     return this.requestJson({ method: 'POST', path: `/v1/ca/rotation`, body })
+  }
+
+  /** Lists the routes of host names, with their states and certificates. */
+  listHosts(): Promise<HostsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/hosts` })
+  }
+
+  /** Lists the drains, moves, backups, reboots and upgrades that are in progress. */
+  listOperations(): Promise<RunningOperations> {
+    return this.requestJson({ method: 'GET', path: `/v1/operations` })
   }
 
   /** Lists the certificates, and the state of each host name. */

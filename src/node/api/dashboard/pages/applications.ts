@@ -2,7 +2,7 @@
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { sumOf } from '../../../../base/collections/sum.ts'
 import { nameInProject } from '../../../../base/units/projects.ts'
-import { serviceOf, waitTexts } from '../../../../base/units/services.ts'
+import { isStalled, serviceOf, waitTexts } from '../../../../base/units/services.ts'
 import { unknownProjectError } from '../../../workloads/projects/project-state.ts'
 import type { UnitRow, VolumesResponse } from '../../response-schemas.ts'
 import type { ServiceRow } from '../../services/response-schemas.ts'
@@ -45,8 +45,10 @@ const healthByPhase = {
   stopped: 'off',
 } as const
 
-const healthOfService = ({ status, counts }: Service): Health =>
-  status === undefined ? worstOf(counts) : healthByPhase[status.phase]
+function healthOfService({ status, counts }: Service): Health {
+  if (status === undefined) return worstOf(counts)
+  return isStalled(status) ? 'bad' : healthByPhase[status.phase]
+}
 
 function worstServiceOf(application: Project | Service): Service {
   if (!('services' in application)) return application
@@ -95,7 +97,7 @@ function waitText(source: PageSource, { status }: Service): string {
 }
 
 function stateOf({ status, units, counts }: Service): string {
-  if (status !== undefined) return status.phase
+  if (status !== undefined) return isStalled(status) ? 'stalled' : status.phase
   const worst = worstOf(counts)
   const unit = units.find(({ health, rows }) => health === worst && rows.length > 0)
   const row = unit?.rows.find((each) => healthOf(each) === worst)
@@ -139,6 +141,7 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
     content: imageOf(service),
     health: healthOfService(service),
     state: stateOf(service),
+    sinceMs: status?.progress?.sinceMs ?? null,
     progress: { wanted, updated, ready },
     waitsFor: waitText(source, service),
     revisions: [...new Set(revisions)].toSorted((a, b) => a - b),

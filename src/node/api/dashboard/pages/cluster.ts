@@ -1,5 +1,5 @@
 /** The first page: the state of the whole cluster. */
-import { isStuck } from '../../../../base/units/services.ts'
+import { isStalled, isStuck } from '../../../../base/units/services.ts'
 import { failureDomainLabel } from '../../../../core/voters/domain.ts'
 import type { AlertRow, AlertsResponse, SilencesResponse } from '../../alerts/response-schemas.ts'
 import { publicAlertRow } from '../../alerts/rows.ts'
@@ -14,11 +14,14 @@ import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
 import { machineTileBuilder } from './machines.ts'
 import { visibilityFor, latestEvents, mayRead, pageOf, type PageSource } from './source.ts'
+import { countHostsDown } from './hosts.ts'
+import type { OperationRow } from '../../status/operations.ts'
 
 const applicationsMax = 8
 const jobsMax = 5
 const alertsMax = 5
 const silencesMax = 10
+const operationsMax = 10
 
 export function clusterPage(source: PageSource): ClusterPage {
   const { overview, member } = source
@@ -91,9 +94,19 @@ function buildDetails(
       applicationsMax,
     ),
     stuck: servicesOf(overview).filter(({ status }) => status && isStuck(status)).length,
+    stalled: servicesOf(overview).filter(({ status }) => status && isStalled(status)).length,
+    hostsDown: countHostsDown(source),
+    operations: operationsOf(source),
     events: latestEvents(source, () => true),
     graphs: graphsOf(source, '/v1'),
   }
+}
+
+function operationsOf(source: PageSource) {
+  const request = { url: '/v1/operations', maxAgeMs: 5000 }
+  const { value } = mayRead(source) ? source.getCached<{ operations: OperationRow[] }>(request) : {}
+  const sorted = problemsFirst(value?.operations ?? [], (each) => (each.isStalled ? 'bad' : 'good'))
+  return pageOf(sorted, 1, ({ next: _next, ...item }) => item, operationsMax)
 }
 
 /** The summary and the list both come from this response, so they cannot disagree. Undefined until it has arrived. */

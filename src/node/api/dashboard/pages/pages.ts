@@ -10,6 +10,7 @@ import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
 import { unitPage } from './units.ts'
 import { whatIfPage } from './what-if.ts'
+import { hostsPage } from './hosts.ts'
 
 const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   cluster: clusterPage,
@@ -18,6 +19,7 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   applications: applicationsPage,
   project: projectPage,
   unit: unitPage,
+  hosts: hostsPage,
   jobs: jobsPage,
   job: jobPage,
   events: eventsPage,

@@ -1,0 +1,62 @@
+/** The page of host names. */
+import { routeText } from '../../../../base/network/proxy.ts'
+import type { HostRow, HostsResponse } from '../../network/hosts.ts'
+import type { CachedRequest } from '../api-cache.ts'
+import { problemsFirst } from '../health.ts'
+import type { Health, HostItem, Page } from '../views.ts'
+import { getCachedOrThrow, loadingNotice, matches, pageOf, type PageSource } from './source.ts'
+
+const routeHealth = { up: 'good', starting: 'waiting', stopped: 'off', down: 'bad' } as const
+const certificateHealth = {
+  none: 'off',
+  waiting: 'waiting',
+  ordering: 'waiting',
+  failed: 'bad',
+  valid: 'good',
+  expired: 'bad',
+} as const
+
+const hostsRequest = ({ live }: PageSource): CachedRequest => ({
+  url: '/v1/hosts',
+  maxAgeMs: 5000,
+  dependsOn: live.model.hosts.revision,
+})
+
+/** 0 for a viewer who may not list host names. */
+export function countHostsDown(source: PageSource): number {
+  if (source.live.model.hosts.items.size === 0) return 0
+  const { hosts = [] } = source.getCached<HostsResponse>(hostsRequest(source)).value ?? {}
+  return new Set(hosts.filter(({ state }) => state === 'down').map(({ host }) => host)).size
+}
+
+const worstHealthOf = ({ health, certificate }: HostItem): Health =>
+  certificate.health === 'bad' ? 'bad' : health
+
+function hostItem(row: HostRow): HostItem {
+  const { host, url, services, ready, state, cause, redirect, certificate } = row
+  return {
+    name: routeText(row),
+    url: host.startsWith('*') ? null : url,
+    services,
+    ready: redirect === undefined ? ready : null,
+    health: routeHealth[state],
+    state,
+    note: cause ?? (redirect === undefined ? '' : `redirects to ${redirect}`),
+    certificate: {
+      health: certificateHealth[certificate.state],
+      state: certificate.state,
+      note: certificate.message,
+    },
+  }
+}
+
+export function hostsPage(source: PageSource): Page {
+  const { query } = source
+  const { value } = getCachedOrThrow<HostsResponse>(source, hostsRequest(source))
+  if (value === undefined) return loadingNotice
+  const listed = value.hosts
+    .map(hostItem)
+    .filter((each) => matches(query, worstHealthOf(each), () => [each.name, ...each.services]))
+  const hosts = pageOf(problemsFirst(listed, worstHealthOf), query.page, (each) => each)
+  return { kind: 'hosts', hosts }
+}

@@ -1,0 +1,172 @@
+/** What people learn when a site is down or work stalls, with the real commands against a simulated cluster. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
+import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import { alertTimers } from '../../../src/core/records/keyspace.ts'
+import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
+import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import { runCli } from '../../../src/tools/cli/main.ts'
+import { write } from '../../sim/helpers/cluster-helpers.ts'
+import { request } from '../../sim/helpers/unit-helpers.ts'
+import { testEnvironment } from '../../tools/cli/fixture.ts'
+import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+
+t.setTimeout(600_000)
+
+const plain = { image: 'busybox:jangada', restart: 'always', stop_grace_period: '1s' }
+const site = (name: string) => ({ ...plain, 'x-hosts': [`${name}.test:80`] })
+/** Its migration waits for a lock. */
+const blog = (seconds: number) => ({
+  web: { ...site('blog'), pre_start: [{ command: `sh -c 'sleep ${seconds}'` }] },
+})
+const on = (name: string) => ({ placement: { constraints: [`node.hostname == ${name}`] } })
+
+async function start(t: Test, machines: 1 | 3) {
+  const cluster = new SimulatedCluster({ seed: 3, shape: { machines, voters: 3 } })
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  const directory = mkdtempSync(path.join(tmpdir(), 'jangada-down-'))
+  t.teardown(() => rmSync(directory, { recursive: true }))
+  const cli = async (words: string): Promise<string> => {
+    let text = ''
+    const print = (more: string) => {
+      text += more
+    }
+    const code = await runCli(words.split(' '), {
+      ...testEnvironment(path.join(directory, 'socket'), new Map()),
+      ...simulatedEnvironment(cluster),
+      wallMs: () => cluster.leader!.machine.clock.wallMs(),
+      stdout: print,
+      stderr: print,
+      projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
+    } as CliEnvironment)
+    return `${text}exit code ${code}`
+  }
+  const up = (name: string, services: object, flags = '') => {
+    writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify({ name, services }))
+    return cli(`compose up${flags}`)
+  }
+  const sent = (rule = 'JangadaHostDown'): string[] =>
+    cluster.receivers.attempts
+      .flatMap(({ body }) => (body as ReturnType<typeof alertmanagerPayload>).alerts)
+      .filter(({ labels }) => labels.alertname === rule)
+      .map(
+        ({ status, labels, annotations }) =>
+          `${status} ${labels.severity}: ${annotations.description}`,
+      )
+  const sicken = (prefix: string): void => {
+    for (const { engine } of cluster.machines) {
+      for (const { id, labels } of engine.running)
+        if (readLabels(labels)?.unit.startsWith(prefix))
+          engine.setHealth(id, { status: 'unhealthy', output: 'hunter2' })
+    }
+  }
+  const restartLeader = (): void => {
+    const { machine } = cluster.leader!
+    machine.crash()
+    machine.start()
+  }
+  await request(cluster, 'PUT', '/v1/receivers/ops', { kind: 'webhook', url: 'https://ops/' })
+  return { cluster, cli, up, sent, sicken, restartLeader }
+}
+
+t.test('a migration that hangs pages within a minute, also across an election', async (t) => {
+  const { cluster, cli, up, sent, restartLeader } = await start(t, 3)
+  t.match(await up('blog', blog(0)), /web: https:\/\/blog.test .*\nexit code 0/)
+  t.match(await cli('hosts'), /blog.test +blog-web +1 +none +up\n/)
+  await up('blog', blog(86_400), ' --no-wait')
+  await cluster.runFor(24_000)
+  t.same(sent(), [])
+  restartLeader()
+  await cluster.runFor(36_000)
+  const cause = 'is down: blog-web-1 is not ready yet'
+  t.same(sent(), [`firing critical: blog.test ${cause}. Next: jangada status blog-web-1`])
+  t.match(await cli('status'), `problems:\n  blog.test ${cause}`)
+  t.match(await cli('status'), /in progress:\n  blog-web is progressing \(began 1m\ds ago\)/)
+  t.match(await cli('doctor'), `a host name of blog ${cause}`)
+})
+
+t.test('a first deployment pages only at its deadline, which a new leader keeps', async (t) => {
+  const { cluster, cli, up, sent, restartLeader } = await start(t, 1)
+  await up('blog', blog(86_400), ' --no-wait')
+  await cluster.runFor(560_000)
+  t.match(await cli('hosts'), 'starting: blog-web-1 is not ready yet')
+  t.same([sent(), sent('JangadaRolloutStalled')], [[], []])
+  restartLeader()
+  await cluster.runFor(80_000)
+  t.same([sent().length, sent('JangadaRolloutStalled').length], [1, 1])
+  t.match(await cli('status'), /problems:[^]*blog-web makes no progress \(began 10m/)
+  t.match(await cli('doctor'), 'no progress with blog-web')
+
+  await cli('compose stop')
+  await cluster.runFor(80_000)
+  t.match(await cli('hosts'), / stopped\n/)
+  t.match(sent().at(-1), /^resolved/, 'a stop is on purpose')
+})
+
+t.test('a new service that takes a name over is no first deployment', async (t) => {
+  const { cluster, up, sent } = await start(t, 1)
+  await up('blog', { old: site('blog') })
+  await up('blog', blog(86_400), ' --no-wait --remove-orphans')
+  await cluster.runFor(60_000)
+  t.match(sent(), [/blog.test is down: blog-web-1/])
+})
+
+t.test('the alert names the database and its lost machine, despite a drain', async (t) => {
+  const { cluster, cli, up, sent, sicken } = await start(t, 3)
+  await up('shop', {
+    db: { ...plain, deploy: on('m3') },
+    api: { ...plain, deploy: on('m1'), depends_on: ['db'] },
+    web: { ...site('shop'), deploy: on('m1'), depends_on: ['api'] },
+  })
+  await request(cluster, 'POST', '/v1/machines/m3/drain', {})
+  cluster.machines[2]!.losePower()
+  sicken('shop-web')
+  await cluster.runFor(60_000)
+  const cause = 'down: shop-db-1 cannot run, because m3 is lost'
+  t.same(sent(), [`firing critical: shop.test is ${cause}. Next: jangada why shop-db-1`])
+  t.match(await cli('hosts'), cause)
+})
+
+t.test('a second outage does not wait a minute for the notification of the first', async (t) => {
+  const { cluster, up, sent, sicken } = await start(t, 1)
+  await up('shop', { a: site('a'), b: site('b') })
+  sicken('shop-a')
+  await cluster.runFor(20_000)
+  sicken('shop-b')
+  await cluster.runFor(60_000)
+  t.match(sent(), [/a.test is down: shop-a-1 has failed\. /, /b.test is down/])
+})
+
+t.test('without a ready proxy, "up" fails and prints no URL, and the alert fires', async (t) => {
+  const { cluster, cli, up, sent } = await start(t, 1)
+  await cli('cluster set proxy-machines=restricted.edge=yes')
+  const text = await up('blog', blog(0))
+  t.match(text, /blog.test is down: no proxy is ready: jangada-proxy-1 cannot run[^]*exit code 1/)
+  t.notMatch(text, 'web: https')
+  await cluster.runFor(50_000)
+  t.match(sent(), [/no proxy is ready/])
+})
+
+t.test('a drain shows its age, and is a problem after an hour without progress', async (t) => {
+  const { cluster, cli, up, restartLeader } = await start(t, 1)
+  await up('shop', { db: plain })
+  await request(cluster, 'POST', '/v1/machines/m1/drain', {})
+  await cluster.runFor(30_000)
+  t.match(await cli('status'), /in progress:\n  the drain of m1 is not complete \(began 30s ago\)/)
+
+  // Skip the hour.
+  const rule = 'JangadaOperationStalled'
+  const { value } = (await readLocalRecord(cluster.leader!.store, alertTimers, rule))!
+  const present = value.present.map((each) => ({ ...each, elapsedMs: 3_600_000 }))
+  await write(cluster, alertTimers.put({ ...value, present }, rule))
+  restartLeader()
+  await cluster.runFor(40_000)
+  t.match(await cli('status'), /problems:\n  the drain of m1 makes no progress/)
+  await cli('compose stop')
+  t.notMatch(await cli('status'), /^ {2}the drain/m)
+})
