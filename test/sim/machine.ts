@@ -47,6 +47,7 @@ import { type OpenStreams, peerPort, type ProcessOptions, SimulatedProcess } fro
 import type { SimulatedProgram } from './ports/program.ts'
 import type { SimulatedSystem } from './ports/running-system.ts'
 import { Counters, type LogSink } from './ports/logs-and-metrics.ts'
+import { SimulatedProxy } from './ports/engine/proxy.ts'
 import { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedSyslog } from './ports/syslog.ts'
 import { SimulatedSocketServer } from './ports/socket-server.ts'
@@ -138,6 +139,7 @@ export class SimulatedMachine {
   readonly secretFiles = new SimulatedSecretFiles()
   readonly blobDirectories = new SimulatedBlobDirectories()
   readonly proxyFiles = new SimulatedSecretFiles()
+  readonly proxy = new SimulatedProxy(this.proxyFiles)
   /** This machine's view of the server that the `syslog` setting names. */
   readonly syslog = new SimulatedSyslog()
   /** The counters of all agents that have run on this machine. */
@@ -216,6 +218,7 @@ export class SimulatedMachine {
       name: spec.name,
       registry: [pulledImage, proxySettingsOf(undefined).image],
     })
+    this.engine.proxy = this.proxy
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, spec.clockRate)
     this.systemd = new SimulatedSystemd(time)
     this.power = new SimulatedPower(this, time)

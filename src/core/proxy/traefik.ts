@@ -16,7 +16,8 @@ import type { EndpointRecord } from '../records/schemas/overlay.ts'
 export const routesFile = { directory: '/etc/jangada', name: 'routes.yaml' } as const
 /** The user and group `nobody`. */
 export const proxyUser = 65_534
-const healthAddress = '127.0.0.1:8082'
+/** The private entry point, which only the container itself reaches. */
+export const healthAddress = '127.0.0.1:8082'
 /** How long a stopping proxy waits for open requests. */
 const graceSeconds = 30
 
@@ -56,6 +57,8 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     '--entrypoints.https.transport.respondingtimeouts.readtimeout=24h',
     `--entrypoints.https.transport.lifecycle.gracetimeout=${graceSeconds}s`,
     `--entrypoints.health.address=${healthAddress} --ping.manualrouting`,
+    '--metrics.prometheus.manualrouting --metrics.prometheus.addentrypointslabels=false',
+    '--metrics.prometheus.addrouterslabels=true --metrics.prometheus.addserviceslabels=true',
     ...aliasHeaderOptions(image),
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
     // The default of 2 s is as long as a container waits before it stops.
@@ -129,6 +132,11 @@ export function routesText(input: RoutesInput): string {
   const routers: Record<string, object> = {
     // So the proxy is healthy only when it has read this file.
     own_ping: { entryPoints: ['health'], rule: 'Path(`/ping`)', service: 'ping@internal' },
+    own_metrics: {
+      entryPoints: ['health'],
+      rule: 'Path(`/metrics`)',
+      service: 'prometheus@internal',
+    },
     // The node's port has other pages, which must not become public.
     own_acme: {
       entryPoints: ['http'],

@@ -50,6 +50,7 @@ import { UnlistedContainers } from './engine/unlisted-containers.ts'
 import { UnitRuns } from './logs/unit-runs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
 import { ClusterSocket } from './overlay/cluster-socket.ts'
+import type { LocalProxies } from './overlay/local-proxies.ts'
 import { UnitAddresses } from './overlay/unit-addresses.ts'
 import { PlacedUnits } from './placed-units.ts'
 import { MachineConditions } from './status/machine-conditions.ts'
@@ -270,6 +271,10 @@ export class Agent {
       log.info('cannot fetch an image in advance', { image, cause })
       return cause
     }
+  }
+
+  get localProxies(): LocalProxies {
+    return this.#resources.addresses.localProxies
   }
 
   /** Writes this machine's record again, because facts about the machine have changed. */

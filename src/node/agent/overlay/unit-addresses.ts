@@ -35,6 +35,7 @@ import { readNameServers } from '../name-servers.ts'
 import { type AddressFile, addressFile, addressFileContent } from './address-file.ts'
 import { ConnectionResets } from './connection-resets.ts'
 import { LocalNetworks } from './local-networks.ts'
+import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
 
@@ -56,6 +57,7 @@ export interface UnitAddressesOptions
       MachineOverlayOptions,
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
+    Pick<LocalProxiesOptions, 'containers' | 'lastContainerList'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
@@ -65,6 +67,7 @@ export interface UnitAddressesOptions
 
 export class UnitAddresses {
   readonly proxyRoutes: ProxyRoutes
+  readonly localProxies: LocalProxies
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
   readonly #options: UnitAddressesOptions
@@ -117,6 +120,7 @@ export class UnitAddresses {
         resets.refresh()
       },
     })
+    this.localProxies = new LocalProxies(options)
     this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
     this.machineOverlay = new MachineOverlay({
       ...options,

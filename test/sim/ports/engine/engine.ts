@@ -31,6 +31,7 @@ import type { SimulatedTime } from '../clock.ts'
 import { SimulatedImages } from './engine-images.ts'
 import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
+import type { SimulatedProxy } from './proxy.ts'
 import { requireFreePorts } from './published-ports.ts'
 import { isProxy, readProgram, type ProgramStep } from './engine-programs.ts'
 import { VolumeTools } from './volume-store.ts'
@@ -629,10 +630,14 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => this.imageStore.disk)
   }
 
+  proxy: SimulatedProxy | undefined
+
   /** The command can only sleep, print and exit. It ignores its input, and advances while its output is read. */
   async exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess> {
     const container = await this.#executeChange(10, 60, () => this.#find(id))
     if (!this.#isRunning(container)) throw new EngineRefusal('JGD_CONFLICT', `${id} is not running`)
+    const request = this.proxy?.exec(id, options.command)
+    if (request !== undefined) return request
     this.onExec(this.#facts(container), options)
     const result = { exitCode: 0 }
     const program = readProgram(options.command) ?? [{ kind: 'exit', code: 126 }]
