@@ -37,6 +37,9 @@ export function rateText(perSecond: number): string {
 export function valueText(value: number, unit: Graph['unit']): string {
   if (unit === 'rows') return numberText(value)
   if (unit === 'rows/s') return rateText(value)
+  if (unit === 'requests/s') return `${threeDigits(value)}/s`
+  if (unit === 'ms')
+    return value < 1000 ? `${threeDigits(value)} ms` : `${threeDigits(value / 1000)} s`
   if (unit === 'bytes') return sizeText(value)
   if (unit === 'bytes/s') return `${sizeText(value)}/s`
   return threeDigits(Number(value.toFixed(3)))

@@ -12,6 +12,16 @@ const { a, b, div, figcaption, figure, h3, nav, p, span } = tags
 export const graphsCard = (graphs: readonly Graph[] | undefined): Markup | undefined =>
   graphs && card('Usage', h(Ranges, null), figures(graphs))
 
+export const requestsCard = (requests: RequestGraphs | undefined): Markup | undefined =>
+  requests && card('Requests', h(Ranges, null), h(Choices, requests), figures(requests.graphs))
+
+function Choices({ choices, chosen }: RequestGraphs): Markup {
+  const { name, query } = useContext(CurrentPage)
+  const link = (filter: string): Markup =>
+    a({ href: urlOf(name, { ...query, filter }), 'aria-current': filter === chosen }, filter)
+  return nav({ class: 'ranges choices', 'aria-label': 'Host name or service' }, choices.map(link))
+}
+
 export const figures = (graphs: readonly Graph[]): Markup =>
   div({ class: 'graphs' }, ...graphs.map((graph) => h(Figure, { key: graph.title, graph })))
 

@@ -120,7 +120,7 @@ const replicaWaitMs = 500
 /** The other parts of the node that its controllers use while it leads. */
 export type LeaderParts = Pick<
   LeaderControllersOptions,
-  'askMachine' | 'autoscaling' | 'blobs' | 'jobs' | 'power' | 'resolveImage'
+  'askMachine' | 'autoscaling' | 'blobs' | 'jobs' | 'metricsHistory' | 'power' | 'resolveImage'
 >
 
 export interface ClusterCoreOptions {

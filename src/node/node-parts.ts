@@ -131,6 +131,7 @@ export function leaderPartsOf({ engine }: PartContext, parts: Parts): LeaderPart
     askMachine: parts.machineCalls.ask,
     jobs: parts.jobs,
     autoscaling: parts.autoscaling,
+    metricsHistory: parts.metrics.history,
     power: {
       machinePower: parts.power,
       askBmc: parts.bmcs.ask,

@@ -67,6 +67,12 @@ export const metricHelp = {
     'Delay of the event loop: the 99.9th percentile of the last minute; on a worker, the 90th.',
   jangada_heartbeat_duration_seconds: 'Time from a heartbeat to its acknowledgement.',
   jangada_heartbeat_failures_total: 'Heartbeats that a voter did not acknowledge.',
+  /** Without WebSockets and event streams. */
+  jangada_host_request_duration_seconds:
+    'Time in which the proxy on this machine has answered requests for a host name.',
+  /** The labels are `host`, its `owner`, and `status`: `2xx`, `3xx`, `4xx` or `5xx`. */
+  jangada_host_requests_total:
+    'Requests for a host name that the proxy on this machine has answered.',
   jangada_images_removed_bytes_total: 'Disk space freed by the removal of images.',
   jangada_images_removed_total: 'Images removed because no unit needed them.',
   jangada_job_results_bytes: 'Size of the results of all jobs. Only the leader has this metric.',
@@ -122,6 +128,11 @@ export const metricHelp = {
   jangada_raft_proposals_pending: 'Proposals of this member that wait for their commit.',
   jangada_raft_term: 'Current term of this member.',
   jangada_raft_voters: 'Voters in the configuration of this member.',
+  jangada_service_request_duration_seconds:
+    'Time in which a service has answered the proxy on this machine.',
+  /** The labels are `service` and `status`. */
+  jangada_service_requests_total:
+    'Requests that the proxy on this machine has passed to a service.',
   jangada_store_full: '1 while the store is full, otherwise 0.',
   jangada_store_history_bytes: 'Size of the earlier versions of keys.',
   jangada_store_keys: 'Keys in the store.',
@@ -157,6 +168,8 @@ export type MetricLabels = Readonly<Record<string, string>>
 /** A value that is read for each scrape. It is a counter if its name ends in `_total`, and otherwise a gauge. */
 export interface Sample {
   readonly name: MetricName
+  /** Makes the sample a part of a histogram. */
+  readonly part?: 'bucket' | 'sum' | 'count'
   readonly labels: MetricLabels
   readonly value: number
 }

@@ -89,6 +89,8 @@ export interface UpdateRule {
   readonly startsFirst: boolean
   /** The leader restores the earlier file if a new container fails in its turn. */
   readonly rollsBack?: true
+  /** A higher share of 5xx than the old revision's is no failure. */
+  readonly ignoresErrorRate?: true
 }
 
 /** The defaults of `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`, if a file has one of these keys. */

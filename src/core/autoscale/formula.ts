@@ -8,16 +8,16 @@ const tolerance = 0.1
 /** Without this margin, 0.1 + 0.2 processors at a target of 0.3 would need two instances. */
 const roundingError = 1e-9
 
-export type Metric = 'cpu' | 'memory' | 'url'
+export type Metric = 'cpu' | 'memory' | 'requests' | 'url'
 
 /** The result of one metric in one round (one periodic evaluation of the autoscaler). */
 export interface Reading {
   readonly metric: Metric
-  /** The target per instance: processors, bytes, or a share of the value read from the URL. */
+  /** The target per instance: processors, bytes, requests a second, or a share of the value read from the URL. */
   readonly target: number
   /** Null if the metric has no data. `note` then says why. */
   readonly result: {
-    /** The mean of the measured instances, or the value read from the URL. */
+    /** The mean of the measured instances, the requests a second of all of them, or the value read from the URL. */
     readonly value: number
     /** The number of instances that this metric asks for. */
     readonly needed: number
@@ -54,6 +54,16 @@ export function readingFromTotal(
   const needed = keepsCount ? current : roundUp(total / target)
   return { metric, target, result: { value: total, needed }, note: '' }
 }
+
+/** `perSecond` is the rate of all instances together, or null if no proxy was measured. */
+export const requestsReading = (
+  perSecond: number | null,
+  target: number,
+  current: number,
+): Reading =>
+  perSecond === null
+    ? { metric: 'requests', target, result: null, note: 'no proxy has been measured' }
+    : readingFromTotal('requests', perSecond, target, current)
 
 /**
  * Computes the reading from the usage of each instance. Instances without a measurement make a change smaller, never

@@ -2,7 +2,13 @@
  * The autoscaler's dry run: replays its periodic decisions (rounds) against the recorded total usage of all instances,
  * and the recorded values of a URL.
  */
-import { type Reading, readingFromTotal, readingFromUsage, type UsageGoal } from './formula.ts'
+import {
+  type Reading,
+  readingFromTotal,
+  readingFromUsage,
+  requestsReading,
+  type UsageGoal,
+} from './formula.ts'
 import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
 
 export interface RecordedUsage {
@@ -13,12 +19,13 @@ export interface RecordedUsage {
     readonly goal: UsageGoal
     readonly totals: readonly (number | null)[]
   }[]
+  readonly requests?: RecordedTotal | undefined
 }
 
-export interface RecordedUrl {
+export interface RecordedTotal {
   /** The share of the value that one instance can handle. */
   readonly target: number
-  /** The URL's value at each time step of `RecordedUsage`; null where the URL was not read. */
+  /** The value at each time step of `RecordedUsage`; null where none was read. */
   readonly totals: readonly (number | null)[]
 }
 
@@ -37,10 +44,10 @@ export interface Replay {
 export function replay(
   rules: ScalingRules,
   usage: RecordedUsage,
-  url?: RecordedUrl,
+  url?: RecordedTotal,
 ): Replay | undefined {
-  const { stepMs, metrics } = usage
-  const recorded = url === undefined ? metrics : [...metrics, url]
+  const { stepMs, metrics, requests } = usage
+  const recorded = [...metrics, requests, url].filter((each) => each !== undefined)
   const steps = Math.max(0, ...recorded.map(({ totals }) => totals.length))
   const first = Array.from({ length: steps }).findIndex((_, step) =>
     recorded.some(({ totals }) => typeof totals[step] === 'number'),
@@ -54,6 +61,7 @@ export function replay(
         Array(count).fill(total === undefined ? 'missing' : total / count),
       )
     }),
+    ...(requests ? [requestsReading(requests.totals[step] ?? null, requests.target, count)] : []),
     ...(url === undefined ? [] : urlReadingsAt(url, step, count)),
   ]
   const firstNeeds = readingsAt(first, 1).map(({ result }) => result?.needed ?? 0)
@@ -74,7 +82,7 @@ export function replay(
  * Empty before the URL's first value, so that the other metrics can scale down until then. A later gap counts as
  * missing data.
  */
-function urlReadingsAt({ target, totals }: RecordedUrl, step: number, count: number): Reading[] {
+function urlReadingsAt({ target, totals }: RecordedTotal, step: number, count: number): Reading[] {
   const total = totals[step] ?? null
   if (total !== null) return [readingFromTotal('url', total, target, count)]
   const hasBegun = totals.slice(0, step).some((each) => each !== null)
@@ -87,19 +95,22 @@ const currentWithinMs = 60_000
 /** Computes a new autoscaler's first round from the latest measurements. Assumes all `count` instances are ready. */
 export function firstRound(
   rules: ScalingRules,
-  { stepMs, metrics }: RecordedUsage,
+  { stepMs, metrics, requests }: RecordedUsage,
   now: { readonly count: number; readonly url: Reading | null; readonly bounds: readonly Bound[] },
 ): Scaling {
   const { count, url, bounds } = now
-  const usage = metrics.map(({ goal, totals }) => {
-    const latest = totals.slice(-Math.ceil(currentWithinMs / stepMs))
-    const total = latest.findLast((each) => each !== null)
+  const latestOf = (totals: RecordedTotal['totals']) =>
+    totals.slice(-Math.ceil(currentWithinMs / stepMs)).findLast((each) => each !== null)
+  const readings = metrics.map(({ goal, totals }) => {
+    const total = latestOf(totals)
     return readingFromUsage(
       goal,
       Array(count).fill(total === undefined ? 'missing' : total / count),
     )
   })
   const readiness = Array<boolean>(count).fill(true)
-  const readings = url === null ? usage : [...usage, url]
+  if (requests)
+    readings.push(requestsReading(latestOf(requests.totals) ?? null, requests.target, count))
+  if (url !== null) readings.push(url)
   return new Scaler(rules).decide({ nowMs: 0, readiness, readings, bounds })
 }

@@ -121,7 +121,12 @@ function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
   }
 }
 
-const subjects: Readonly<Record<Metric, string>> = { cpu: 'CPU', memory: 'memory', url: 'the URL' }
+const subjects: Readonly<Record<Metric, string>> = {
+  cpu: 'CPU',
+  memory: 'memory',
+  requests: 'the request rate',
+  url: 'the URL',
+}
 
 function amountText(metric: Metric, amount: number): string {
   if (metric === 'memory') return `${Number((amount / 2 ** 20).toFixed(1))} MiB`
@@ -134,7 +139,7 @@ function describeReading({ metric, target, result, note }: Reading): string {
   const value = amountText(metric, result.value)
   const goal = amountText(metric, target)
   const facts =
-    metric === 'url'
+    metric === 'url' || metric === 'requests'
       ? `${value} in all, target ${goal} per instance`
       : `${value} per instance, target ${goal}`
   return `${subjects[metric]} needs ${result.needed} (${facts}${note && `; ${note}`})`

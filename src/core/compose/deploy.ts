@@ -84,8 +84,9 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
     order.warnIfSet(`two containers cannot ${obstacle}, so the old container stops first`)
   const startsFirst = wantsStartFirst && obstacle === undefined
   update.get('max_failure_ratio').warnIfSet('one failed container fails the update')
+  const ignoresErrorRate = update.get('x-check-error-rate').boolean() === false
   update.rejectOtherKeys()
-  plan.update = { parallelism, rollsBack, startsFirst, ...(times && { times }) }
+  plan.update = { parallelism, rollsBack, ignoresErrorRate, startsFirst, ...(times && { times }) }
 }
 
 function readUpdateTimes(update: Field) {

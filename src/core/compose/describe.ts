@@ -42,6 +42,7 @@ const composeKeys: Readonly<Record<string, string>> = {
   UpdateMonitor: 'deploy.update_config.monitor',
   UpdateOrder: 'deploy.update_config.order',
   UpdateFailureAction: 'deploy.update_config.failure_action',
+  UpdateCheckErrorRate: 'deploy.update_config.x-check-error-rate',
 }
 
 export const composeKeyOf = (name: string): string | undefined =>

@@ -106,6 +106,7 @@ export interface ServicePlan {
     }
     /** The leader deploys the earlier revision again if the service fails. */
     readonly rollsBack: boolean
+    readonly ignoresErrorRate?: boolean
     readonly startsFirst: boolean
   }
   /** The labels that the machine must have. */

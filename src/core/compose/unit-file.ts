@@ -229,6 +229,7 @@ function updateLines({ update }: ServicePlan): string[] {
       : []),
     ...(update.startsFirst ? ['UpdateOrder=start-first'] : []),
     ...(update.rollsBack ? ['UpdateFailureAction=rollback'] : []),
+    ...(update.ignoresErrorRate ? ['UpdateCheckErrorRate=false'] : []),
   ]
 }
 

@@ -1,5 +1,5 @@
 /**
- * A frame holds the values of one metrics table (cluster, machines or units) for one time step. It never changes, and
+ * A frame holds the values of one metrics table (`series.ts`) for one time step. It never changes, and
  * has the same bytes in memory, on disk and on the network.
  *
  * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. As in
@@ -32,7 +32,7 @@ export const rowBytesOf = (table: TableName): number =>
  * Whether `rows` holds a whole number of rows, at most `rowsMax`. If so, the frame can be read safely, whatever its
  * bytes are.
  */
-export const hasValidLength = ({ table, rows }: Frame): boolean =>
+export const hasValidLength = ({ table, rows }: Pick<Frame, 'table' | 'rows'>): boolean =>
   rows.length % rowBytesOf(table) === 0 && rows.length <= tables[table].rowsMax * rowBytesOf(table)
 
 /** Undefined when `rows` has no row with this key. */

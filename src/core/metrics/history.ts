@@ -5,6 +5,7 @@
 import { assertPresent } from '../../base/assert.ts'
 import { Archive, type ArchiveContents } from './archive.ts'
 import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'
+import { addCounts, figureNames, figuresOf, noRequests } from './requests.ts'
 import {
   finestStepMs,
   resolutions,
@@ -61,6 +62,19 @@ export class History {
     return undefined
   }
 
+  /**
+   * Copies of a new frame for the missing steps before it. The frame's rates are means over the last `spanMs`, so they
+   * hold for those steps too. A longer gap stays.
+   */
+  framesForGap(frame: Frame, spanMs: number): readonly Frame[] {
+    const { table, stepMs } = frame
+    const last = this.latest(table, frame.atMs - stepMs, spanMs)
+    const copies: Frame[] = []
+    for (let atMs = (last ?? frame).atMs + stepMs; atMs < frame.atMs; atMs += stepMs)
+      copies.push({ ...frame, atMs })
+    return copies
+  }
+
   /** The frames that another history lacks, given its `contents`. The frames nearest to `nowMs` come first. */
   missingFrom(contents: readonly ArchiveContents[], nowMs: number): readonly Frame[] {
     return contents
@@ -90,7 +104,8 @@ export class History {
 
   /**
    * The last `rangeMs` of one row, at the finest resolution that covers this range. If the history is shorter than the
-   * range, the result starts at its first frame. `rangeMs` is at most `historyMs`.
+   * range, the result starts at its first frame. `rangeMs` is at most `historyMs`. The series of the table `requests`
+   * are those of `RequestFigures`.
    */
   read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): TimeSeries {
     const archives = this.#archivesToRead(table, nowMs - rangeMs, nowMs)
@@ -101,10 +116,7 @@ export class History {
     for (let atMs = startMs; atMs <= nowMs; atMs += stepMs) {
       points.push(valuesAt(archives, key, atMs))
     }
-    const series = tables[table].series.map(
-      (name, column) => [name, points.map((values) => values?.[column] ?? null)] as const,
-    )
-    return { startMs, stepMs, series: Object.fromEntries(series) }
+    return { startMs, stepMs, series: seriesOf(table, points) }
   }
 
   clear(): void {
@@ -126,6 +138,21 @@ export class History {
   #archive({ table, stepMs }: Pick<Frame, 'table' | 'stepMs'>): Archive | undefined {
     return this.#archives.find((each) => each.table === table && each.stepMs === stepMs)
   }
+}
+
+function seriesOf(table: TableName, points: readonly (Values | undefined)[]): TimeSeries['series'] {
+  if (table === 'requests') {
+    const figures = points.map((rates) => rates && figuresOf(addCounts(noRequests, rates)))
+    return Object.fromEntries(
+      figureNames.map((name) => [name, figures.map((each) => each?.[name] ?? null)]),
+    )
+  }
+  return Object.fromEntries(
+    tables[table].series.map((name, column) => [
+      name,
+      points.map((values) => values?.[column] ?? null),
+    ]),
+  )
 }
 
 /**

@@ -25,6 +25,20 @@ export const clusterSeries = [
   'storeUsedBytes',
 ] as const
 
+/** A WebSocket counts as `2xx` when it ends. */
+export const statusClasses = ['2xx', '3xx', '4xx', '5xx'] as const
+
+/** The upper bounds of the buckets of latency. There are few, because a proxy reports each for every status and method. */
+export const latencyBoundsMs = [3, 10, 30, 100, 300, 1000, 3000, 10_000] as const
+
+/** The series of a host name or a service: its responses by class, by latency, and the sum of their latencies. */
+export const requestSeries = [
+  ...statusClasses,
+  ...latencyBoundsMs.map((boundMs) => `upTo${boundMs}Ms`),
+  'slower',
+  'seconds',
+] as const
+
 export type UsageSeries = (typeof usageSeries)[number]
 export type ClusterSeries = (typeof clusterSeries)[number]
 
@@ -32,7 +46,7 @@ export type ClusterSeries = (typeof clusterSeries)[number]
 export type Values = readonly (number | null)[]
 
 /**
- * A table has a row for each subject: the cluster, a machine or a unit. A frame stores a table's rows for one time
+ * A table has a row for each subject: the cluster, a machine, a unit, or a `RequestSubject`. A frame stores a table's rows for one time
  * step. `valueBytes` sets the precision: counts must be exact, while usage may be off by
  * 0.05 %. `rowsMax` bounds the size of a frame, and so the memory of the history. `absentIsZero`: a
  * subject without a row in a frame used nothing, because it did not run.
@@ -41,10 +55,16 @@ export const tables = {
   cluster: { series: clusterSeries, valueBytes: 4, rowsMax: 1, absentIsZero: false },
   machines: { series: usageSeries, valueBytes: 2, rowsMax: 4096, absentIsZero: false },
   units: { series: usageSeries, valueBytes: 2, rowsMax: 65_536, absentIsZero: true },
+  requests: { series: requestSeries, valueBytes: 2, rowsMax: 4096, absentIsZero: true },
 } as const
 
 export type TableName = keyof typeof tables
-export const tableNames = ['cluster', 'machines', 'units'] as const satisfies readonly TableName[]
+export const tableNames = [
+  'cluster',
+  'machines',
+  'units',
+  'requests',
+] as const satisfies readonly TableName[]
 
 export const historyMs = 86_400_000
 /** The time between two measurements. */

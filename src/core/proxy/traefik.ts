@@ -4,6 +4,7 @@
  */
 import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
+import { latencyBoundsMs } from '../metrics/series.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
 import { backendNameOf, routerNameOf } from './names.ts'
@@ -56,6 +57,7 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     `--entrypoints.health.address=${healthAddress} --ping.manualrouting`,
     '--metrics.prometheus.manualrouting --metrics.prometheus.addentrypointslabels=false',
     '--metrics.prometheus.addrouterslabels=true --metrics.prometheus.addserviceslabels=true',
+    `--metrics.prometheus.buckets=${latencyBoundsMs.map((ms) => ms / 1000).join()}`,
     ...aliasHeaderOptions(image),
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
     // The default of 2 s is as long as a container waits before it stops.

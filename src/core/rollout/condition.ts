@@ -42,6 +42,8 @@ const bestFirst = ['ready', 'completed', 'exited', 'starting', 'crashing', 'fail
 
 interface Facts {
   readonly hash: string
+  /** The `failure` of the turn. */
+  readonly failure: string | undefined
   readonly ended: FinalStateRecord | undefined
   readonly crash: CrashRecord | undefined
   /** The placed copies. A unit has several while it moves. */
@@ -54,6 +56,7 @@ export function conditionOf(facts: Facts): Condition {
   const { hash, ended, crash, copies, isOnLostMachine, lockedVolume } = facts
   if (ended !== undefined)
     return ended.exit.isFailure ? { kind: 'failed', reason: ended.message } : { kind: 'completed' }
+  if (facts.failure !== undefined) return { kind: 'failed', reason: facts.failure }
   const [best] = copies
     .filter(({ placement }) => placement?.displaced !== true)
     .map(({ placement, state }) =>

@@ -7,7 +7,7 @@ import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import { conditionWait } from '../../base/units/waits.ts'
-import { isLaunched, isServing, type Replica, unitNameOf } from './replicas.ts'
+import { isLaunched, isServing, isUp, type Replica, unitNameOf } from './replicas.ts'
 import type { RolloutRules } from './types.ts'
 
 export interface DependencyWait {
@@ -18,6 +18,8 @@ export interface DependencyWait {
   /** Only a user can end the wait. */
   readonly needsUser: boolean
 }
+
+export type Purpose = 'update' | 'start' | 'serve'
 
 export type DependencyWaitOf = Dependencies['waitOf']
 
@@ -32,9 +34,10 @@ export class Dependencies {
 
   /**
    * The first unmet condition. An `update` waits for the new version of each dependency. A first `start` accepts the old
-   * version of a dependency that is in the middle of a rolling update, because that update may be paused.
+   * version of a dependency that is in the middle of a rolling update, because that update may be paused. To `serve`, a unit
+   * needs one replica of each dependency that does its job.
    */
-  waitOf(rules: RolloutRules, purpose: 'update' | 'start'): DependencyWait | undefined {
+  waitOf(rules: RolloutRules, purpose: Purpose): DependencyWait | undefined {
     for (const condition of rules.startConditions) {
       const key = `${condition.unit} ${condition.kind} ${purpose} ${rules.isOrderedAcrossMachines}`
       if (!this.#results.has(key)) this.#results.set(key, this.#check(condition, rules, purpose))
@@ -47,10 +50,14 @@ export class Dependencies {
   #check(
     { unit: name, kind }: StartCondition,
     { isOrderedAcrossMachines }: RolloutRules,
-    purpose: 'update' | 'start',
+    purpose: Purpose,
   ): DependencyWait | undefined {
     const service = serviceOf(name)
     const all = this.#replicasOf(service)
+    if (purpose === 'serve') {
+      const isDown = kind !== 'completed' && name === service && all.where(isUp).length === 0
+      return isDown ? { reason: `needs ${name}, which is down`, needsUser: false } : undefined
+    }
     const others = name === service ? all : only(name, all)
     if (others.where(isLaunched).length === 0)
       return { reason: `needs ${name}, which is not launched`, needsUser: true }

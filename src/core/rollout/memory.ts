@@ -8,6 +8,7 @@ import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { byInstance } from '../../base/units/services.ts'
 import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import type { DependencyWaitOf } from './dependencies.ts'
+import { watchesDependencies } from './evidence.ts'
 import { ReplicaSet } from './replica-set.ts'
 import { type Replica, unitNameOf } from './replicas.ts'
 import { type JudgedReplica, judgeWait, reportedProblem, wasReady } from './status.ts'
@@ -85,8 +86,10 @@ export class RolloutMemory {
       if (change !== undefined) this.#noteAnswer([rules, 'update'], dependencyWaitOf)
       if (record.hold !== undefined)
         this.#noteAnswer([service.rulesOf(unit, record.revision ?? ''), 'start'], dependencyWaitOf)
+      if (watchesDependencies(replica)) this.#noteAnswer([rules, 'serve'], dependencyWaitOf)
       const input = { service, dependencyWaitOf, watch }
-      return { ...replica, ...judgeTurn(replica, input), wait: judgeWait(replica, input) }
+      const timed = { ...replica, ...judgeTurn(replica, input) }
+      return { ...timed, wait: judgeWait(timed, input) }
     })
     this.#replicas.set(unit, judged)
     const { observations, wakeAtMs } = watch
@@ -104,7 +107,8 @@ export class RolloutMemory {
 
 const wakeTimeOf = ({ wakeAtMs }: UnitTimes): number | undefined => wakeAtMs
 const isUnsettled = ({ wait }: JudgedReplica): boolean => wait !== undefined
-const asksDependencies = ({ change, unit }: Replica): boolean => (change ?? unit.hold) !== undefined
+const asksDependencies = (replica: Replica): boolean =>
+  (replica.change ?? replica.unit.hold) !== undefined || watchesDependencies(replica)
 
 /** A unit's hold names the unit that it waits for. For an update, only the status does, and it asks again by itself. */
 function answerTo([rules, purpose]: Question, waitOf: DependencyWaitOf): unknown {

@@ -16,6 +16,7 @@ import {
   type DependencyWait,
   type DependencyWaitOf,
   findStoppingDependents,
+  type Purpose,
   type Sibling,
 } from './dependencies.ts'
 import type { RolloutMemory } from './memory.ts'
@@ -197,7 +198,7 @@ const isAwaited = ({ service, siblings }: StepInput): boolean =>
 const dependencyWait = (
   { service, dependencies }: StepInput,
   rules: RolloutRules,
-  purpose: 'update' | 'start',
+  purpose: Purpose,
 ): DependencyWait | undefined =>
   service.record?.kind === 'counted' || rules.isOrderedAcrossMachines
     ? dependencies.waitOf(rules, purpose)
@@ -266,6 +267,7 @@ function withTurns(
   })
   const { machines: _machines, ...turn } =
     moves.get(moved[0] as TimedReplica) ?? unit.turn ?? noTurn
+  for (const { findings } of inTurn) Object.assign(turn, findings)
   const machines = inTurn.flatMap(({ machine }) => machine ?? [])
   const isOpen = waiting.length + inTurn.length > 0
   const behind = groupByPointer(base.hash, [
@@ -321,6 +323,7 @@ function withRequest(
   const stopGraceMs = request.stopGraceMs ?? keptGraceMs
   return {
     ...rest,
+    ...(desired === 'launched' && unit.turn && { turn: withoutFailure(unit.turn) }),
     desired,
     ...(desired === 'launched' &&
       failsToStart(unit, copies) && { retries: (unit.retries ?? 0) + 1 }),
@@ -328,6 +331,8 @@ function withRequest(
     ...(stopGraceMs !== undefined && { stopGraceMs }),
   }
 }
+
+const withoutFailure = ({ failure: _failure, ...turn }: Turn): Turn => turn
 
 const failsToStart = ({ hash }: StoredUnit, copies: readonly Copy[]): boolean =>
   copies.some(({ state }) => state?.hash === hash && startFaultOf(state) !== undefined)
@@ -369,7 +374,7 @@ const asksForRollback = (replica: Replica): boolean => rollbackReasonOf(replica)
 
 function rollbackReasonOf(replica: Replica): string | undefined {
   const { unit, turn, change, rules, condition, restartedMs } = replica
-  if (turn === undefined || turn.hasNewSecret === true || change !== undefined) return undefined
+  if (turn === undefined || turn.hasOtherCause === true || change !== undefined) return undefined
   if (!isLaunched(replica) || rules.update?.rollsBack !== true) return undefined
   if (condition.kind === 'failed' && condition.isMachineFault) return undefined
   if (condition.kind === 'crashing') return condition.reason

@@ -67,6 +67,8 @@ export function replicasOfUnit(
     const ended = unit.ended ?? (placement?.hash === hash ? placement.ended : undefined)
     const isOnLostMachine = lostMachines.length > 0
     const hasTurn = machine === undefined || (unit.turn?.machines?.includes(machine) ?? true)
+    const turn = hasTurn ? unit.turn : undefined
+    const failure = turn?.failure
     return {
       unit,
       machine,
@@ -74,8 +76,16 @@ export function replicasOfUnit(
       wanted,
       rules,
       change: changeBetween(pointer, wanted),
-      turn: hasTurn ? unit.turn : undefined,
-      condition: conditionOf({ hash, ended, crash, copies: own, isOnLostMachine, lockedVolume }),
+      turn,
+      condition: conditionOf({
+        hash,
+        failure,
+        ended,
+        crash,
+        copies: own,
+        isOnLostMachine,
+        lockedVolume,
+      }),
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
       restartedMs: own.find(({ state }) => state?.hash === hash && state.restarts > 0)?.state
         ?.restartedMs,

@@ -222,8 +222,8 @@ const rankOf = ({ wait, change, turn }: JudgedReplica): number | undefined =>
     kindsByRank.indexOf(wait.kind) -
     (turn === undefined ? 0 : 0.5)
 
-export function judgeWait(replica: Replica, input: JudgeInput): JudgedWait | undefined {
-  if (!isLaunched(replica) || isSettled(replica, input)) return undefined
+export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait | undefined {
+  if (!isLaunched(replica) || (isSettled(replica, input) && !replica.isInDoubt)) return undefined
   const { unit, machine, pointer, change, condition } = replica
   const cause = causeOf(replica, input)
   const { kind, needsUser } = cause
@@ -257,7 +257,7 @@ function waitFor(
 }
 
 function causeOf(
-  replica: Replica,
+  replica: TimedReplica,
   { dependencyWaitOf }: Pick<JudgeInput, 'dependencyWaitOf'>,
 ): Cause {
   const { condition, change, unit, rules } = replica
@@ -270,7 +270,10 @@ function causeOf(
   const dependencyWait =
     (change ?? unit.hold) && dependencyWaitOf(rules, change ? 'update' : 'start')
   if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
-  const own = 'reason' in condition ? condition.reason : 'it has only just started'
+  const ofReady = replica.isInDoubt
+    ? "its responses are being compared with the old version's"
+    : 'it has only just started'
+  const own = 'reason' in condition ? condition.reason : ofReady
   if (change === undefined && condition.kind === 'starting' && condition.needsOperator)
     return { kind: 'operator', reason: own, needsUser: true }
   return { kind: 'start', reason: change ? 'it waits for its turn' : own, needsUser: false }

@@ -30,6 +30,11 @@ export class Stopwatch {
     return sinceMs
   }
 
+  /** Asks for another visit. */
+  wakeAfter(ms: number): void {
+    this.wakeAtMs = Math.min(this.wakeAtMs ?? Infinity, this.#nowMs + ms)
+  }
+
   /** Notes that `fact` is true now. Returns whether it has been true for `ms`. */
   hasLasted(fact: string, ms: number): boolean {
     const sinceMs = this.note(fact)

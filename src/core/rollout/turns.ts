@@ -12,6 +12,7 @@ import type { Rows } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Turn } from '../records/schemas/unit.ts'
 import type { DependencyWaitOf } from './dependencies.ts'
+import { type Evidence, evidenceOf } from './evidence.ts'
 import { deploymentOf } from './history.ts'
 import {
   hasFinished,
@@ -35,7 +36,7 @@ export interface JudgeInput {
   readonly watch: Stopwatch
 }
 
-interface TurnState {
+interface TurnState extends Evidence {
   /** The replica has a `turn`, and its new container has not proved itself yet. */
   readonly isOnTrial: boolean
   readonly holdsTurn: boolean
@@ -65,9 +66,11 @@ interface Claim {
 
 export function judgeTurn(replica: Replica, input: JudgeInput): TurnState {
   const { turn } = replica
+  const evidence = evidenceOf(replica, input)
   return {
-    isOnTrial: turn !== undefined && !hasPassed(replica, turn, input.watch),
-    holdsTurn: holdsTurn(replica, input.watch),
+    ...evidence,
+    isOnTrial: turn !== undefined && (!hasPassed(replica, turn, input.watch) || evidence.isInDoubt),
+    holdsTurn: holdsTurn(replica, input.watch) || evidence.isInDoubt,
     claim: claimOf(replica, input),
   }
 }
@@ -196,7 +199,7 @@ function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
   if (rules.update === undefined || (change !== 'file' && turn === undefined))
     return firstTurn(rules)
   if (change !== 'file' && turn !== undefined) {
-    const { mayMove: _mayMove, skipsDelay: _skipsDelay, ...kept } = turn
+    const { mayMove: _mayMove, skipsDelay: _skipsDelay, failure: _failure, ...kept } = turn
     return kept
   }
   const { monitorMs } = rules.update
@@ -338,7 +341,8 @@ function turnOf(
     rules.task === undefined &&
     !isAwaited()
   const from = turn?.from ?? pointer.revision
-  const hasNewSecret = change === 'secret' || (change === 'restart' && turn?.hasNewSecret === true)
+  const hasOtherCause =
+    change === 'secret' || (change === 'restart' && turn?.hasOtherCause === true)
   const isProven = replicas.groupedBy(provenHash).has(wanted.hash)
   return {
     from,
@@ -347,6 +351,6 @@ function turnOf(
     ...(mayMove && rules.task === undefined && { mayMove }),
     ...(hasDefaultTimes && isProven && { skipsDelay: true }),
     ...(isLongRunning && { mustRun: true }),
-    ...(hasNewSecret && { hasNewSecret }),
+    ...(hasOtherCause && { hasOtherCause }),
   }
 }

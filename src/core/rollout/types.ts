@@ -7,6 +7,7 @@ import type {
   StoredUnit,
   UnitStateRecord,
 } from '../records/schemas/unit.ts'
+import type { Interval } from './error-rates.ts'
 
 /** The settings of a revision that its rollout depends on, as they are for one unit. */
 export interface RolloutRules {
@@ -17,6 +18,8 @@ export interface RolloutRules {
   readonly isGlobal: boolean
   /** The unit has pre-start or post-start hooks. */
   readonly hasStartHooks?: boolean
+  /** The unit has a host name, and a higher share of 5xx fails its update. */
+  readonly comparesErrorRates?: boolean
   /** The container runs to its end once: a one-off container, or a unit with `hasJobMode`. */
   readonly task: 'one-off' | 'job-mode' | undefined
   readonly secrets: readonly string[]
@@ -60,6 +63,8 @@ export interface ServiceSituation {
   readonly rulesOf: (unit: string, revision: string) => RolloutRules
   /** Undefined if the secret does not exist, or has never asked for a restart. */
   readonly restartVersionOf: (secret: string) => number | undefined
+  /** The service's responses in the last minute, since the first question with this `hash` of a pointer. */
+  readonly responsesOf: (hash: string) => readonly Interval[]
 }
 
 /** When the controller first saw each fact, on its monotonic clock. A new leader starts with an empty map. */

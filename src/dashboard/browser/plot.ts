@@ -23,7 +23,15 @@ const timeSteps = [
  * The y axis reaches at least this value, for each unit of measurement. Otherwise the noise of an idle workload would
  * fill the graph.
  */
-const axisTopMin = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
+const axisTopMin = {
+  cores: 0.01,
+  bytes: 1_048_576,
+  'bytes/s': 1024,
+  rows: 1,
+  'rows/s': 1e-4,
+  'requests/s': 1,
+  ms: 10,
+}
 
 const colour = (name: string) => (): string =>
   getComputedStyle(document.documentElement).getPropertyValue(`--${name}`)
@@ -59,7 +67,35 @@ function axesOf({ unit }: Graph): UPlot.Axis[] {
   ]
 }
 
+/** A dashed line for each mark, with its label if that has room. */
+function drawMarks(plot: UPlot, { marks = [] }: Graph): void {
+  const { ctx: canvas, bbox } = plot
+  const pixel = UPlot.pxRatio
+  canvas.save()
+  canvas.font = font.replace('11', String(11 * pixel))
+  canvas.textAlign = 'left'
+  canvas.textBaseline = 'top'
+  canvas.fillStyle = colour('quiet')()
+  canvas.strokeStyle = canvas.fillStyle
+  canvas.lineWidth = pixel
+  canvas.setLineDash([3 * pixel, 3 * pixel])
+  let nextX = Infinity
+  for (const { atMs, label } of marks.toSorted((a, b) => b.atMs - a.atMs)) {
+    const x = Math.min(plot.valToPos(atMs / 1000, 'x', true), bbox.left + bbox.width)
+    if (x < bbox.left) continue
+    canvas.beginPath()
+    canvas.moveTo(x, 0)
+    canvas.lineTo(x, bbox.top + bbox.height)
+    canvas.stroke()
+    if (x + 4 * pixel + canvas.measureText(label).width < nextX)
+      canvas.fillText(label, x + 3 * pixel, 0)
+    nextX = x
+  }
+  canvas.restore()
+}
+
 export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
+  let current = graph
   const size = () => ({ width: element.clientWidth, height: element.clientHeight })
   const lines = graph.lines.map((_, at) => ({
     stroke: colour(graph.health ?? `line-${at}`),
@@ -75,7 +111,10 @@ export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
     scales: { y: { range: (_, _min, max) => [0, 1.1 * Math.max(max, axisTopMin[graph.unit])] } },
     series: [{}, ...lines],
     axes: axesOf(graph),
-    hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? undefined)] },
+    hooks: {
+      draw: [(drawn) => drawMarks(drawn, current)],
+      setCursor: [({ cursor }) => onCursor(cursor.idx ?? undefined)],
+    },
   }
   const plot = new UPlot(options, dataOf(graph), element)
   const resizes = new ResizeObserver(() => plot.setSize(size()))
@@ -84,7 +123,10 @@ export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
   const redraw = (): void => plot.redraw(false)
   scheme.addEventListener('change', redraw)
   return {
-    update: (next) => plot.setData(dataOf(next)),
+    update: (next) => {
+      current = next
+      plot.setData(dataOf(next))
+    },
     remove: () => {
       resizes.disconnect()
       scheme.removeEventListener('change', redraw)

@@ -132,6 +132,7 @@ export function projectPage(page: ProjectPage, frame: PageChrome): Markup {
     ),
     services.map(progressBanner),
     card('Services', null, serviceTable(services, 'Image')),
+    requestsCard(page.requests),
     div(
       { class: 'columns' },
       div(

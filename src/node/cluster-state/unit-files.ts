@@ -219,6 +219,7 @@ const noRollout: RolloutRules = {
 function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
   const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
+  const hasHosts = (spec.overlay?.hosts ?? []).length > 0
   const isGrouped = placement.group !== undefined || placement.machineOf.length > 0
   return {
     update,
@@ -227,6 +228,7 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
     isGlobal: placement.global,
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
     ...(hasStartHooks(spec) && { hasStartHooks: true }),
+    ...(hasHosts && update?.ignoresErrorRate !== true && { comparesErrorRates: true }),
     task: spec.waitsForAttach ? 'one-off' : spec.hasJobMode ? 'job-mode' : undefined,
     networks: Object.fromEntries(own.map(({ network }) => [network.Name, JSON.stringify(network)])),
     groupPlacement: isGrouped ? toHex(sha1(utf8(JSON.stringify([placement, needs])))) : undefined,

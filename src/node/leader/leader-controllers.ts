@@ -12,6 +12,7 @@ import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { LeaderReportHandler } from '../replica/report-relay.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
+import type { AlertSources } from './alerts/facts.ts'
 import { CertificateController, type CertificatePorts } from './certificates.ts'
 import type { Controller, ControllerContext, LeaderTerm } from './context.ts'
 import { CrashLoops, type OtherPlacements } from './placement/crash-loops.ts'
@@ -23,6 +24,7 @@ import { LivenessController, type LivenessOptions } from './liveness/liveness.ts
 import { MachineConditions } from './liveness/machine-conditions.ts'
 import { MemberClocks } from './member-clocks.ts'
 import { PlacementController } from './placement/placement.ts'
+import type { ResponseCalls } from './rollout/responses.ts'
 import type { QuorumReport } from './voters/quorum-report.ts'
 import { Reachability } from './liveness/reachability.ts'
 import { QuotaAlarm } from './quota.ts'
@@ -50,7 +52,7 @@ import { type BackupControllerOptions, backupController } from './backups.ts'
 const barrierRetryMs = 20
 
 export interface LeaderControllersOptions
-  extends BackupControllerOptions, Required<PredictorCalls> {
+  extends BackupControllerOptions, Omit<Required<PredictorCalls>, 'askMachine'>, ResponseCalls {
   readonly context: ControllerContext
   readonly term: Term
   readonly table: HeartbeatTable
@@ -65,6 +67,7 @@ export interface LeaderControllersOptions
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
   readonly resolveImage: Containers['resolveImage']
   readonly autoscaling: Autoscaling
+  readonly metricsHistory: AlertSources['metricsHistory']
   readonly certificates: CertificatePorts
   readonly jobs: Jobs
   readonly send: Send
@@ -171,7 +174,7 @@ export class LeaderControllers {
   /** In the order of their start. Those that a failover needs come first. */
   #createControllers(leaderTerm: LeaderTerm): readonly Controller[] {
     const options = { ...this.#options, leaderTerm }
-    const { context, autoscaling, jobs, resolveImage, blobs, askMachine } = options
+    const { context, autoscaling, jobs, resolveImage, blobs, askMachine, metricsHistory } = options
     const clocks = new MemberClocks({ ...options, clock: context.clock }, leaderTerm.electedMs)
     const { conditions, endedUnits, liveness } = this.#createLiveness(leaderTerm, clocks)
     const leases = new LeaseController(context, leaderTerm)
@@ -183,13 +186,17 @@ export class LeaderControllers {
     })
     const quorum = (): QuorumReport => voters.quorum()
     const model = new ClusterModel()
-    const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
+    const rollout = new RolloutController(
+      { ...context, resolveImage, askMachine },
+      leaderTerm,
+      model,
+    )
     const certificates = new CertificateController(
       { ...context, ...options.certificates },
       leaderTerm,
     )
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)
-    const sources = { placement, quorum, certificates, forecast, model }
+    const sources = { placement, quorum, certificates, forecast, model, metricsHistory }
     this.#alerts = new AlertController(context, leaderTerm, sources)
     this.#liveness = liveness
     this.#leases = leases

@@ -12,6 +12,12 @@ import { type MemberId, noMember, type Term } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { clusterKey, findRow, type Frame } from '../../core/metrics/frame.ts'
 import { type TimeSeries, History } from '../../core/metrics/history.ts'
+import {
+  meanOf,
+  type RequestCounts,
+  type RequestSubject,
+  rowNameOf,
+} from '../../core/metrics/requests.ts'
 import { finestStepMs, stepStart } from '../../core/metrics/series.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -35,12 +41,14 @@ import {
   loadsCall,
   type MachineLoads,
   readHistoryCall,
+  recentRequestsCall,
   relayUsageCall,
   type Report,
   reportUsageCall,
 } from './messages.ts'
 import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
 import { notLeaderError } from '../replica/errors.ts'
+import { RecentRequests } from './requests/recent.ts'
 
 /** The other members start copying this long after each step begins, so that the leader has time to make the frames. */
 const copyDelayMs = 1000
@@ -59,7 +67,7 @@ const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has not been a Raft member for this long. */
 const withoutMemberMsMax = 600_000
 
-/** The history as the API reads it. Neither method checks permissions. */
+/** The history as the API reads it. No method checks permissions. */
 export interface MetricsHistory {
   /**
    * If nothing was recorded for the query's scope, the series contain only nulls. Rejects with JGD_BAD_REQUEST for a
@@ -69,6 +77,8 @@ export interface MetricsHistory {
   read(query: HistoryQuery): Promise<TimeSeries>
   /** The latest usage of all ready machines. Rejects like `read`. */
   machineLoads(): Promise<MachineLoads>
+  /** The mean rates of the last minute. Null without a leader, or if no proxy has been measured. */
+  requestRates(subjects: readonly RequestSubject[]): Promise<readonly (RequestCounts | null)[]>
 }
 
 /** Null if not measured. */
@@ -104,6 +114,7 @@ interface Leading {
   readonly term: Term
   readonly store: MemberStore
   readonly recorder: Recorder
+  readonly requests: RecentRequests
   /** Whether the leader has tried to copy the frames of the other members. */
   hasCaughtUp: boolean
   /** The rows of this leader's latest `units` frame, and the monotonic time at which it made the frame. */
@@ -140,6 +151,7 @@ export class HistoryKeeper implements MetricsHistory {
       handle(framesCall, (request) => this.#missingFrames(request)),
       handle(readHistoryCall, (query) => this.#readHere(query)),
       handle(loadsCall, () => this.#loadsHere()),
+      handle(recentRequestsCall, ({ subjects }) => this.#requestRatesHere(subjects)),
     ]
   }
 
@@ -162,14 +174,31 @@ export class HistoryKeeper implements MetricsHistory {
     }
   }
 
-  /** Sends the report of this machine to the leader. A report that does not arrive is lost. */
-  report(report: Report): Promise<void> {
+  /** Sends the report of this machine to the leader. Resolves with whether the leader will record it. */
+  async report(report: Report): Promise<boolean> {
     const { core, machineId } = this.#options
-    return this.#runLoggingErrors('report to', () =>
+    const isRecorded = await this.#runLoggingErrors('report to', () =>
       core.memberStore === undefined
         ? this.#callMember(reportUsageCall, report)
         : this.#passToLeader(machineId, report),
     )
+    return isRecorded ?? false
+  }
+
+  async requestRates(
+    subjects: readonly RequestSubject[],
+  ): Promise<readonly (RequestCounts | null)[]> {
+    const rates = await this.#runLoggingErrors('read', async () => {
+      if (this.#leadingNow() !== undefined) return this.#requestRatesHere(subjects)
+      const calls = await this.#options.core.connections.callStreamTo(await this.#otherLeader())
+      return calls.call(recentRequestsCall, { subjects })
+    })
+    return rates ?? subjects.map(() => null)
+  }
+
+  /** The rates in each step of the last minute, the newest last. Empty unless this machine leads, and a proxy was measured. */
+  recentRequests(subject: RequestSubject): readonly RequestCounts[] {
+    return this.#leading?.requests.of(subject) ?? []
   }
 
   async read(query: HistoryQuery): Promise<TimeSeries> {
@@ -224,9 +253,22 @@ export class HistoryKeeper implements MetricsHistory {
         return this.#history.read('machines', rowKeyOf(scope.id, newSha256), rangeMs, nowMs)
       case 'unit':
         return this.#history.read('units', rowKeyOf(scope.name, newSha256), rangeMs, nowMs)
+      case 'host':
+      case 'service':
+        return this.#history.read('requests', rowKeyOf(rowNameOf(scope), newSha256), rangeMs, nowMs)
       default:
         return assertNever(scope)
     }
+  }
+
+  async #requestRatesHere(subjects: readonly RequestSubject[]) {
+    const rates: (RequestCounts | null)[] = []
+    const add = (subject: RequestSubject): void => {
+      const steps = this.recentRequests(subject)
+      rates.push(steps.length === 0 ? null : meanOf(steps))
+    }
+    await new TimeSlices(this.#options.clock).runToEnd(forEachYielding(subjects, add))
+    return rates
   }
 
   /** Computes the response once for each frame. */
@@ -255,26 +297,26 @@ export class HistoryKeeper implements MetricsHistory {
    * Accepts at most one report from each machine per interval, because reports and relayed heartbeats share one
    * connection to the leader.
    */
-  async #acceptReport(machine: string, body: unknown): Promise<void> {
+  async #acceptReport(machine: string, body: unknown): Promise<boolean> {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs - this.#reporters.sinceMs >= reportIntervalMsMin) {
       this.#reporters = { sinceMs: nowMs, machines: new Set() }
     }
-    if (this.#reporters.machines.has(machine)) return
+    if (this.#reporters.machines.has(machine)) return false
     this.#reporters.machines.add(machine)
-    await this.#passToLeader(machine, checkReport(body))
+    return this.#passToLeader(machine, checkReport(body))
   }
 
-  async #passToLeader(machine: string, report: Report): Promise<void> {
+  async #passToLeader(machine: string, report: Report): Promise<boolean> {
     if (this.#leadingNow() !== undefined) return this.#receive({ machine, report })
     const calls = await this.#options.core.connections.callStreamTo(await this.#otherLeader())
-    await calls.call(relayUsageCall, { machine, report })
+    return calls.call(relayUsageCall, { machine, report })
   }
 
-  #receive({ machine, report }: { readonly machine: string; readonly report: Report }): void {
+  #receive({ machine, report }: { readonly machine: string; readonly report: Report }): boolean {
     const leading = this.#leadingNow()
     if (leading === undefined) throw notLeaderError()
-    leading.recorder.receive(machine, report)
+    return leading.recorder.receive(machine, report)
   }
 
   /**
@@ -286,7 +328,13 @@ export class HistoryKeeper implements MetricsHistory {
     if (store?.member.leadership.role !== 'leader') this.#leading = undefined
     else if (this.#leading?.term !== store.member.leadership.term) {
       const recorder = new Recorder({ ...this.#options, store: () => store.member.store })
-      this.#leading = { term: store.member.leadership.term, store, recorder, hasCaughtUp: false }
+      this.#leading = {
+        term: store.member.leadership.term,
+        store,
+        recorder,
+        requests: new RecentRequests(this.#options),
+        hasCaughtUp: false,
+      }
       void this.#catchUp(this.#leading)
     }
     return this.#leading
@@ -333,7 +381,12 @@ export class HistoryKeeper implements MetricsHistory {
     const frames = await slices.runToEnd(recording)
     const rows = frames.find(({ table }) => table === 'units')?.rows
     if (rows !== undefined) leading.latestUnits = { rows, madeMs: clock.monotonicMs() }
-    await this.#add(frames)
+    const requests = frames.find(({ table }) => table === 'requests')
+    if (requests !== undefined) leading.requests.add(requests)
+    const { spanMs } = leading.recorder
+    await this.#add(
+      frames.flatMap((frame) => [...this.#history.framesForGap(frame, spanMs), frame]),
+    )
     // A downsampled frame is never recomputed, so do not downsample while frames from other members may still arrive.
     if (!leading.hasCaughtUp) return
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
@@ -411,14 +464,15 @@ export class HistoryKeeper implements MetricsHistory {
     return (await this.#options.core.connectToMember()).call(call, request)
   }
 
-  /** Logs and ignores errors. An election or a silent member only leaves a gap or delays a copy. */
-  async #runLoggingErrors(verb: string, work: () => Promise<unknown>): Promise<void> {
+  /** Logs and ignores errors. An election or a silent member only delays a report or a copy. */
+  async #runLoggingErrors<T>(verb: string, work: () => Promise<T>): Promise<T | undefined> {
     try {
-      await work()
+      return await work()
     } catch (error) {
       const level = isJangadaError(error) ? 'debug' : 'error'
       const cause = describeError(error)
       this.#options.log[level](`cannot ${verb} the history of metrics`, { cause })
+      return undefined
     }
   }
 }

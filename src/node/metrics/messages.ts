@@ -1,16 +1,15 @@
 /** The calls with which machines fill and read the metrics history. */
 import * as Type from 'typebox'
 import { graphStepsMax } from '../../core/metrics/history.ts'
-import { historyMs, resolutions, tableNames, usageSeries } from '../../core/metrics/series.ts'
-import { containersMax } from '../agent/status/usage.ts'
 import {
-  bytesSchema,
-  checker,
-  defineCall,
-  noRequest,
-  noResponse,
-  unchecked,
-} from '../wire/calls.ts'
+  historyMs,
+  resolutions,
+  tableNames,
+  tables,
+  usageSeries,
+} from '../../core/metrics/series.ts'
+import { containersMax } from '../agent/status/usage.ts'
+import { bytesSchema, checker, defineCall, noRequest, unchecked } from '../wire/calls.ts'
 
 /** The states of units that are counted. */
 export const unitStates = ['active', 'activating', 'deactivating', 'inactive', 'failed'] as const
@@ -25,9 +24,15 @@ const value = Type.Union([Type.Number({ minimum: 0, maximum: 2 ** 48 }), Type.Nu
 const usage = Type.Array(value, { maxItems: usageSeries.length })
 const count = Type.Integer({ minimum: 0, maximum: 65_536 })
 
-/** A machine's resource usage since its last report. */
+/** A report reaches back at most this far. A longer time without a leader stays a gap in the history. */
+export const reportSpanMsMax = 300_000
+
+/** A machine's rates since its last report that a leader has recorded. */
 const reportSchema = Type.Object(
   {
+    spanMs: Type.Number({ minimum: 0, maximum: reportSpanMsMax }),
+    /** Only if a proxy has answered: rows of the table `requests`. */
+    requests: Type.Optional(bytesSchema),
     usage,
     /** A unit with several containers occurs several times. */
     containers: Type.Array(Type.Object({ unit: id, usage }, exact), { maxItems: containersMax }),
@@ -38,13 +43,16 @@ const reportSchema = Type.Object(
 export type Report = Type.Static<typeof reportSchema>
 export const checkReport = checker(reportSchema)
 
+/** False if the leader may never record the report. The machine's next report then covers its time too. */
+const isRecorded = Type.Boolean()
+
 /** From a machine to a member. */
 export const reportUsageCall = defineCall({
   name: 'metrics.report',
   callers: 'all',
   // The handler limits a machine's reports before it spends time on `checkReport`.
   request: unchecked<Report>(),
-  response: noResponse,
+  response: isRecorded,
   timeoutMs: callTimeoutMs,
 })
 
@@ -53,7 +61,7 @@ export const relayUsageCall = defineCall({
   name: 'metrics.relay',
   callers: 'trusted',
   request: Type.Object({ machine: id, report: reportSchema }),
-  response: noResponse,
+  response: isRecorded,
   timeoutMs: callTimeoutMs,
 })
 
@@ -84,8 +92,13 @@ export const framesCall = defineCall({
   timeoutMs: 30_000,
 })
 
+const hostScope = Type.Object({ kind: Type.Literal('host'), owner: id, host: id })
+const serviceScope = Type.Object({ kind: Type.Literal('service'), service: id })
+
 const querySchema = Type.Object({
   scope: Type.Union([
+    hostScope,
+    serviceScope,
     Type.Object({ kind: Type.Literal('cluster') }),
     Type.Object({ kind: Type.Literal('machine'), id }),
     /** The name of a template selects the sum over its instances. */
@@ -136,5 +149,30 @@ export const metricsTextCall = defineCall({
   callers: 'trusted',
   request: noRequest,
   response: Type.String(),
+  timeoutMs: 5000,
+})
+
+/** To the leader: each subject's mean rates of the last minute, or null if no proxy has been measured. */
+export const recentRequestsCall = defineCall({
+  name: 'metrics.requests',
+  callers: 'trusted',
+  request: Type.Object({ subjects: Type.Array(Type.Union([hostScope, serviceScope])) }),
+  response: Type.Array(Type.Union([Type.Array(Type.Number()), Type.Null()])),
+  timeoutMs: callTimeoutMs,
+})
+
+const amount = Type.Number({ minimum: 0 })
+
+/** From the leader to a proxy's machine, during an update: its counters for these services, or null if no proxy answers. */
+export const revisionCountsCall = defineCall({
+  name: 'metrics.revisions',
+  callers: 'trusted',
+  request: Type.Object({ services: Type.Array(id) }),
+  response: Type.Union([
+    Type.Array(Type.Object({ service: id, revision: id, total: amount, failed: amount }), {
+      maxItems: tables.requests.rowsMax,
+    }),
+    Type.Null(),
+  ]),
   timeoutMs: 5000,
 })

@@ -3,6 +3,7 @@
  * history.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { failedOf, totalOf } from '../../core/metrics/requests.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'
 import { backupTargets, clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
@@ -12,6 +13,7 @@ import { volumeFactsOf } from '../../core/volumes/copies.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host/host.ts'
 import type { Sample } from '../../ports/metrics.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Agent } from '../agent/agent.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
@@ -19,8 +21,10 @@ import { readVolumeRecords } from '../volumes/operations.ts'
 import { handle, type Handler } from '../wire/handlers.ts'
 import { HistoryKeeper, type HistoryKeeperOptions } from './history-keeper.ts'
 import { jobRowSamples, jobTotalSamples, JobUsage } from './jobs.ts'
-import { metricsTextCall } from './messages.ts'
-import { countUnits, type Measurement, reportOf } from './reports.ts'
+import { metricsTextCall, reportSpanMsMax, revisionCountsCall } from './messages.ts'
+import { countUnits, type Measurement, reportOf, requestRatesOf } from './reports.ts'
+import { type CountedRequests, RequestCounters } from './requests/counters.ts'
+import { requestSamples } from './requests/samples.ts'
 import {
   containerSamples,
   leaderSamples,
@@ -44,7 +48,7 @@ type Detail = ClusterSettingsRecord['status']
 
 export interface NodeMetricsOptions extends HistoryKeeperOptions {
   /** Throws JGD_UNREACHABLE while the node starts. */
-  readonly agent: () => Pick<Agent, 'usage' | 'unitStates' | 'isJobInstance'>
+  readonly agent: () => Pick<Agent, 'usage' | 'unitStates' | 'isJobInstance' | 'localProxies'>
   readonly host: Pick<Host, 'usage'>
   /** Returns the metrics of the process and `samples` in Prometheus' text format. */
   readonly render: (samples: readonly Sample[]) => Promise<string>
@@ -56,6 +60,8 @@ export class NodeMetrics {
   readonly #settings = new RecordView(clusterSettings, () => undefined)
   readonly #jobUsage = new JobUsage()
   readonly #measure: () => Promise<Measurement>
+  readonly #counters: RequestCounters
+  readonly #countRequests: () => Promise<CountedRequests>
   readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
   /**
    * The pending calls that fetch the metrics of other machines, by machine id. Callers share these calls, so at most
@@ -68,13 +74,19 @@ export class NodeMetrics {
     this.#options = options
     this.history = new HistoryKeeper(options)
     this.#measure = withShortCache(clock, () => this.#measureNow())
+    this.#counters = new RequestCounters(clock)
+    this.#countRequests = withShortCache(clock, () => this.#countRequestsNow())
     const text = (detail: Detail) =>
       withShortCache(clock, async () => render(await this.#samples(detail)))
     this.#texts = { full: text('full'), counts: text('counts'), off: text('off') }
   }
 
   handlers(): readonly Handler[] {
-    return [...this.history.handlers(), handle(metricsTextCall, this.#texts.full)]
+    return [
+      ...this.history.handlers(),
+      handle(metricsTextCall, this.#texts.full),
+      handle(revisionCountsCall, ({ services }) => this.#revisionCounts(new Set(services))),
+    ]
   }
 
   /** Starts all loops and returns immediately. They run until the node stops. */
@@ -117,6 +129,8 @@ export class NodeMetrics {
     const { machine, containers, unitCounts } = await this.#measure()
     const jobs = await this.#jobSamples(detail)
     const volumes = detail === 'full' ? await this.#volumeSamples() : []
+    // A scrape does not wait for a proxy, so these counters are up to one step old.
+    const requests = detail === 'full' ? this.#counters.latest.counters.values() : []
     const { memberStore, leaderControllers, machineRecords } = this.#options.core
     const named = [
       ...containers.filter(({ job }) => job === undefined),
@@ -136,6 +150,7 @@ export class NodeMetrics {
       ...(detail === 'full' ? named.flatMap(containerSamples) : []),
       ...jobs,
       ...volumes,
+      ...[...requests].flatMap(requestSamples),
     ]
   }
 
@@ -184,15 +199,47 @@ export class NodeMetrics {
     return { atMs, wallMs, machine, containers, unitCounts: countUnits(states) }
   }
 
+  async #countRequestsNow(): Promise<CountedRequests> {
+    const { agent, clock } = this.#options
+    const pages = await agent().localProxies.get('/metrics')
+    return new TimeSlices(clock).runToEnd(this.#counters.update(pages))
+  }
+
+  async #revisionCounts(services: ReadonlySet<string>) {
+    const { hasProxy, counters } = await this.#countRequests()
+    if (!hasProxy) return null
+    return [...counters.values()].flatMap(({ subject, revision, counts }) => {
+      if (revision === undefined || subject.kind !== 'service' || !services.has(subject.service))
+        return []
+      return {
+        service: subject.service,
+        revision,
+        total: totalOf(counts),
+        failed: failedOf(counts),
+      }
+    })
+  }
+
+  /** A report that no leader records is not lost: the next one begins at the same counters. */
   async #sendReports(): Promise<void> {
-    const { clock, signal } = this.#options
-    let before = await this.#measure()
-    for (let delayMs = firstReportMs; ; delayMs = finestStepMs) {
-      await sleep(clock, Math.max(cacheTtlMs, before.atMs + delayMs - clock.monotonicMs()), signal)
+    const { clock, newSha256, signal } = this.#options
+    const read = async () => ({
+      usage: await this.#measure(),
+      requests: await this.#countRequests(),
+    })
+    let before = await read()
+    let dueMs = before.usage.atMs + firstReportMs
+    while (true) {
+      await sleep(clock, Math.max(cacheTtlMs, dueMs - clock.monotonicMs()), signal)
       if (signal.aborted) return
-      const now = await this.#measure()
-      await this.history.report(reportOf(before, now))
-      before = now
+      const now = await read()
+      dueMs = now.usage.atMs + finestStepMs
+      const report = reportOf(before.usage, now.usage)
+      if (now.requests.hasProxy) {
+        const rates = requestRatesOf(before.requests, now.requests, newSha256)
+        report.requests = await new TimeSlices(clock).runToEnd(rates)
+      }
+      if ((await this.history.report(report)) || report.spanMs === reportSpanMsMax) before = now
     }
   }
 }

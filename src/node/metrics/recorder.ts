@@ -4,10 +4,17 @@
  * machine or unit.
  */
 import { utf8 } from '../../base/encoding/bytes.ts'
+import { proxyPrefix } from '../../base/network/proxy.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
-import { clusterKey, type Frame, type RowKey, RowsBuilder } from '../../core/metrics/frame.ts'
+import {
+  clusterKey,
+  type Frame,
+  hasValidLength,
+  type RowKey,
+  RowsBuilder,
+} from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,
   clusterSeries,
@@ -17,6 +24,7 @@ import {
   type Values,
 } from '../../core/metrics/series.ts'
 import { jobs, placements } from '../../core/records/keyspace.ts'
+import { prefixEnd } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Store } from '../../core/store/store.ts'
 import { parseUnitName } from '../../core/units/names.ts'
@@ -61,7 +69,7 @@ export interface RecorderOptions {
   readonly clock: Clock
   readonly newSha256: NewSha256
   /** The leader's copy of the store. */
-  readonly store: () => Pick<Store, 'get' | 'revision'>
+  readonly store: () => Pick<Store, 'get' | 'range' | 'revision'>
 }
 
 /** The facts about the cluster that no machine reports. */
@@ -85,6 +93,9 @@ interface ReceivedReport {
   /** The rows of the machine's units and of their templates. */
   readonly unitRows: Uint8Array
   readonly unitCounts: UnitCounts
+  readonly spanMs: number
+  /** Undefined unless a proxy on the machine has answered. */
+  readonly requestRows: Uint8Array | undefined
 }
 
 /** The leader creates a new recorder for each term. */
@@ -97,6 +108,7 @@ export class Recorder {
   readonly #urlValues = new Map<RowKey, { readonly receivedMs: number; readonly value: number }>()
   /** The store's revision at the last frame, and the time on the monotonic clock. */
   #last: { readonly revision: number; readonly atMs: number }
+  #hasRecorded = false
 
   constructor(options: RecorderOptions) {
     this.#options = options
@@ -104,12 +116,25 @@ export class Recorder {
     this.#last = { revision: options.store().revision, atMs: this.#beganMs }
   }
 
-  /** Ignores units that are not placed on `machine`, so that a machine cannot forge the usage of other units. */
-  receive(machine: string, { usage, containers, unitCounts }: Report): void {
+  /**
+   * How far back the values of the last frames hold. Beyond the reports' own span, that is the time in which a report waits for
+   * its frame, and the same again for the last report to an earlier leader.
+   */
+  get spanMs(): number {
+    const longestMs = this.#reports.values().reduce((ms, each) => Math.max(ms, each.spanMs), 0)
+    return longestMs + 2 * finestStepMs
+  }
+
+  /**
+   * Ignores units that are not placed on `machine`, so that a machine cannot forge the usage of other units, or requests.
+   * Returns whether the next step will record the report.
+   */
+  receive(machine: string, { usage, containers, unitCounts, spanMs, requests }: Report): boolean {
     const { clock, newSha256, store } = this.#options
     const receivedMs = clock.monotonicMs()
     const previous = this.#reports.get(machine)
-    if (previous !== undefined && receivedMs - previous.receivedMs < reportIntervalMsMin) return
+    if (previous !== undefined && receivedMs - previous.receivedMs < reportIntervalMsMin)
+      return false
     const units = new RowsBuilder('units', 'sum')
     const unitKeys = new Map<string, readonly RowKey[]>()
     for (const { unit, usage: values } of containers) {
@@ -121,7 +146,19 @@ export class Recorder {
     }
     const key = previous?.key ?? rowKeyOf(machine, newSha256)
     const unitRows = runWithoutYielding(units.build())
-    this.#reports.set(machine, { receivedMs, key, usage, unitKeys, unitRows, unitCounts })
+    const isValid = requests !== undefined && hasValidLength({ table: 'requests', rows: requests })
+    const requestRows = isValid && this.#hasProxy(machine) ? new Uint8Array(requests) : undefined
+    this.#reports.set(machine, {
+      receivedMs,
+      key,
+      usage,
+      unitKeys,
+      unitRows,
+      unitCounts,
+      spanMs,
+      requestRows,
+    })
+    return this.#hasRecorded
   }
 
   /** `name` comes from `urlRowName`. `value` is null if the read has failed. */
@@ -132,7 +169,7 @@ export class Recorder {
     else this.#urlValues.set(key, { receivedMs: clock.monotonicMs(), value })
   }
 
-  /** Returns a frame of each table for the step at `atMs`, or none while the first reports are missing. */
+  /** Returns a frame of each table for the step at `atMs`, or none while the first reports are missing. `requests` needs a proxy. */
   *record(atMs: number, facts: ClusterFacts): Generator<undefined, readonly Frame[]> {
     const nowMs = this.#options.clock.monotonicMs()
     for (const [machine, { receivedMs }] of this.#reports) {
@@ -142,10 +179,12 @@ export class Recorder {
     const reports = ready.flatMap(({ id }) => this.#reports.get(id) ?? [])
     const isComplete = reports.length > 0 && reports.length === ready.length
     if (!isComplete && nowMs - this.#beganMs < firstReportsMs) return []
+    this.#hasRecorded = true
     const builders: Record<TableName, RowsBuilder> = {
       cluster: new RowsBuilder('cluster', 'sum'),
       machines: new RowsBuilder('machines', 'sum'),
       units: new RowsBuilder('units', 'sum'),
+      requests: new RowsBuilder('requests', 'sum'),
     }
     builders.cluster.add(clusterKey, this.#clusterValues(facts, reports, nowMs))
     yield* forEachYielding(reports, ({ key, usage }) => {
@@ -158,11 +197,22 @@ export class Recorder {
       else builders.units.add(key, urlRowOf(value))
     }
     for (const { unitRows } of reports) yield* builders.units.addAll(unitRows)
+    const ofProxies = reports
+      .map(({ requestRows }) => requestRows)
+      .filter((rows) => rows !== undefined)
+    for (const rows of ofProxies) yield* builders.requests.addAll(rows)
     const frames: Frame[] = []
     for (const table of tableNames) {
+      if (table === 'requests' && ofProxies.length === 0) continue
       frames.push({ table, stepMs: finestStepMs, atMs, rows: yield* builders[table].build() })
     }
     return frames
+  }
+
+  #hasProxy(machine: string): boolean {
+    const key = `${placements.prefix}${machine}/${proxyPrefix}@`
+    const found = this.#options.store().range({ key, rangeEnd: prefixEnd(key), limit: 1 })
+    return found.kind === 'range' && found.result.items.length > 0
   }
 
   /** The cluster's row without its usage. */

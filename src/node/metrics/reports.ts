@@ -1,10 +1,15 @@
 /** Turns two measurements of this machine and its containers into a report of rates. */
 import { systemdWordsOf } from '../../base/units/run-text.ts'
 import type { Runs } from '../../base/units/run.ts'
+import { RowsBuilder } from '../../core/metrics/frame.ts'
+import { countsSince, noRequests, rowNameOf } from '../../core/metrics/requests.ts'
 import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
+import type { NewSha256 } from '../../ports/digest.ts'
 import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'
 import type { MeasuredContainer } from '../agent/status/usage.ts'
-import type { Report, UnitCounts } from './messages.ts'
+import { type Report, reportSpanMsMax, type UnitCounts } from './messages.ts'
+import { rowKeyOf } from './recorder.ts'
+import type { CountedRequests } from './requests/counters.ts'
 
 export interface Measurement {
   /** On the monotonic clock. */
@@ -38,6 +43,7 @@ export function reportOf(before: Measurement, now: Measurement): Report {
   const seconds = Math.max(1, now.atMs - before.atMs) / 1000
   const earlier = new Map(before.containers.map(({ id, usage }) => [id, usage]))
   return {
+    spanMs: Math.min(now.atMs - before.atMs, reportSpanMsMax),
     usage: now.machine === undefined ? [] : ratesOf(before.machine, now.machine, seconds),
     containers: now.containers.map(({ id, unit, startedAtMs = 0, usage }) => ({
       unit,
@@ -49,6 +55,24 @@ export function reportOf(before: Measurement, now: Measurement): Report {
     })),
     unitCounts: now.unitCounts,
   }
+}
+
+/** The rates of the host names and services that have had requests between two counts. */
+export function* requestRatesOf(
+  before: CountedRequests,
+  { counters, atMs }: CountedRequests,
+  newSha256: NewSha256,
+): Generator<undefined, Uint8Array> {
+  const seconds = Math.max(1, atMs - before.atMs) / 1000
+  const rows = new RowsBuilder('requests', 'sum')
+  for (const [key, { subject, revision, counts }] of counters) {
+    const earlier = before.counters.get(key)?.counts ?? noRequests
+    if (revision !== undefined || counts === earlier) continue
+    const rates = countsSince(earlier, counts).map((count) => count / seconds)
+    rows.add(rowKeyOf(rowNameOf(subject), newSha256), rates)
+    yield undefined
+  }
+  return yield* rows.build()
 }
 
 /** Computes rates per second. A rate is null without an earlier counter, and after a counter reset. */

@@ -37,6 +37,7 @@ export interface ScaleTarget {
   readonly file: string
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
+  readonly hasHostName: boolean
   /**
    * The unit names, sorted by instance number. For a service, the names are derived from the replica count, so they
    * include destroyed units.
@@ -88,8 +89,8 @@ async function readNumberedInstances(context: StoreContext, template: string) {
     .toSorted((a, b) => byInstance(a.name, b.name))
 }
 
-/** Returns the needs of one instance. Throws JGD_CONFLICT for a global or unreadable unit. */
-function needsOf(template: string, file: string): Needs {
+/** What the file says about one instance. Throws JGD_CONFLICT for a global or unreadable unit. */
+function readFile(template: string, file: string): Pick<ScaleTarget, 'needs' | 'hasHostName'> {
   const parsed = parseUnit(instanceName(template, 1), file)
   if (!parsed.ok) {
     throw cannotScale(
@@ -98,7 +99,9 @@ function needsOf(template: string, file: string): Needs {
     )
   }
   if (parsed.spec.placement.global) throw globalError(template)
-  return parsed.spec.needs
+  const { spec } = parsed
+  const hosts = spec.runsAs === 'container' ? spec.overlay?.hosts : undefined
+  return { needs: spec.needs, hasHostName: (hosts ?? []).length > 0 }
 }
 
 const globalError = (template: string): JangadaError =>
@@ -127,7 +130,7 @@ function templateTarget(
   // last loaded instance while unloaded instances exist.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
-  const needs = needsOf(name, file)
+  const { needs, hasHostName } = readFile(name, file)
   const reason = 'one transaction cannot change more instances'
   const stepBound = { min: counted.length - changesMax, max: counted.length + changesMax, reason }
   const source = sourceOfTemplate(template.value)
@@ -139,6 +142,7 @@ function templateTarget(
   return {
     file,
     needs,
+    hasHostName,
     instances: counted.map((record) => record.name),
     whyPaused: findStopped(counted),
     bounds: [
@@ -220,7 +224,7 @@ async function serviceTarget(
   }
   return {
     file: spec.file,
-    needs: needsOf(name, spec.canary?.otherFile ?? spec.file),
+    ...readFile(name, spec.canary?.otherFile ?? spec.file),
     instances,
     whyPaused:
       desired === 'launched'
@@ -289,4 +293,13 @@ export function usageGoals(
     const target = (reserved * value) / 100
     return { metric, target, assumed: Math.max(reserved, target) }
   })
+}
+
+/** Only the proxies count requests. Without this check, any other service would seem idle, and be scaled down. */
+export function requireHostName(name: string, { hasHostName }: ScaleTarget): void {
+  if (hasHostName) return
+  throw cannotScale(
+    `${name} has no host name, so its requests are not counted`,
+    'give it one with x-hosts or ServiceHost=, or use another metric',
+  )
 }

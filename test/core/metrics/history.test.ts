@@ -130,9 +130,9 @@ function filled(rowCounts: Readonly<Record<(typeof tableNames)[number], number>>
 }
 
 t.test(
-  '2,000 machines and 50,000 units need 184 MB, and no cluster needs more than 231 MB',
+  '2,000 machines and 50,000 units need 184 MB, and no cluster needs more than 308 MB',
   async (t) => {
-    const large = filled({ cluster: 1, machines: 2000, units: 50_000 })
+    const large = filled({ cluster: 1, machines: 2000, units: 50_000, requests: 0 })
     t.equal(Math.round(large.bytes / 1e6), 184)
     const stepOf = (table: 'machines' | 'units', rangeMs: number): number =>
       large.read(table, key, rangeMs, midnightMs).stepMs
@@ -141,7 +141,12 @@ t.test(
       [5 * minuteMs, hourMs, historyMs].map((rangeMs) => stepOf('units', rangeMs)),
       [stepMs, 2 * minuteMs, 20 * minuteMs],
     )
-    const largest = { cluster: 1, machines: tables.machines.rowsMax, units: tables.units.rowsMax }
-    t.ok(filled(largest).bytes < 231e6)
+    const largest = {
+      cluster: 1,
+      machines: tables.machines.rowsMax,
+      units: tables.units.rowsMax,
+      requests: tables.requests.rowsMax,
+    }
+    t.ok(filled(largest).bytes < 308e6)
   },
 )

@@ -4,12 +4,13 @@
  *
  * | command | effect |
  * |---|---|
- * | `file NAME [parallelism=N] [start-first] [rollback] [default-times] [global] [after=SERVICE[@N]:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
+ * | `file NAME [parallelism=N] [start-first] [rollback] [host] [default-times] [global] [after=SERVICE[@N]:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
  * | `deploy SERVICE=FILE[*REPLICAS]… [canary=N]` | changes and starts services together |
  * | `start`, `restart`, `stop`, `remove SERVICE…` | a client's request |
  * | `ready`, `unchecked`, `recovered`, `crash`, `fail`, `disk-error`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
  * | `unit-stop`, `unit-start UNIT` | a client's request for one unit |
  * | `lose`, `off`, `back MACHINE…` | a machine is lost, has no placements any more, or is ready again |
+ * | `serve SECONDS FILE=FAILED/TOTAL…` | time, in each second of which the proxies count these responses |
  * | `secret`, `wait SECONDS`, `elect` | a new value, time, a new leader |
  */
 import { assert, assertPresent } from '../../../src/base/assert.ts'
@@ -21,6 +22,7 @@ import type { CountedService, ServiceStatus } from '../../../src/core/records/sc
 import type { StoredUnit, UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { mayRun } from '../../../src/core/rollout/condition.ts'
 import { Dependencies } from '../../../src/core/rollout/dependencies.ts'
+import type { Interval, Tally } from '../../../src/core/rollout/error-rates.ts'
 import { nextStep, type Step } from '../../../src/core/rollout/next-step.ts'
 import { RolloutMemory } from '../../../src/core/rollout/memory.ts'
 import type {
@@ -75,6 +77,7 @@ function rulesFrom(words: readonly string[]): RolloutRules {
     isOrderedAcrossMachines: true,
     isGlobal: words.includes('global'),
     task: undefined,
+    comparesErrorRates: words.includes('host'),
     groupPlacement: valueOf('group'),
     secrets: words.includes('secret') ? ['key'] : [],
     networks: network === undefined ? {} : { default: network },
@@ -97,6 +100,7 @@ export class World {
   readonly #memories = new Map<string, RolloutMemory>()
   readonly #machines = new Map<string, string>()
   readonly #printed = new Map<string, string>()
+  readonly #responses = new Map<string, Interval[]>()
   #secretVersion: number | undefined
   #nowMs = 0
   #counter = 0
@@ -104,6 +108,9 @@ export class World {
   /** Runs a command, and takes steps until nothing changes. */
   run(line: string): readonly string[] {
     const [command = '', ...words] = line.split(' ')
+    if (command === 'serve')
+      return Array.from({ length: Number(words[0]) }, () => this.#serve(words.slice(1))).flat()
+    if (command === 'elect' || command === 'deploy') this.#responses.clear()
     if (command === 'file') this.#files.set(words[0] ?? '', rulesFrom(words))
     else if (command === 'deploy') this.#deploy(words)
     else if (command === 'wait') this.#nowMs += Number(words[0]) * 1000
@@ -135,6 +142,14 @@ export class World {
 
   has(name: string): boolean {
     return this.#services.has(name) || this.#units.has(name)
+  }
+
+  #serve(words: readonly string[]): readonly string[] {
+    const interval = new Map<string, Tally>()
+    for (const [revision = '', failed, total] of words.map((word) => word.split(/[=/]/)))
+      interval.set(revision, { failed: Number(failed), total: Number(total) })
+    for (const intervals of this.#responses.values()) intervals.push(interval)
+    return this.run('wait 1')
   }
 
   #markChanged(unit: string): void {
@@ -272,6 +287,11 @@ export class World {
         }
       },
       restartVersionOf: () => this.#secretVersion,
+      responsesOf: (hash) => {
+        const intervals = this.#responses.get(hash) ?? []
+        this.#responses.set(hash, intervals)
+        return intervals
+      },
     }
   }
 

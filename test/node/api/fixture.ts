@@ -94,6 +94,7 @@ const fixedMetrics: Pick<ApiContext, 'metricsText' | 'machineMetrics' | 'metrics
   machineMetrics: async ({ name }) => `# The metrics of ${name}\n`,
   metricsHistory: {
     read: async () => ({ startMs: 0, stepMs: 10_000, series: { cpuCores: [null, 0.5] } }),
+    requestRates: async (subjects) => subjects.map(() => null),
     machineLoads: async () => ({
       atMs: 0,
       machines: Object.values(ids).map((id) => ({ machine: id, cpuCores: 1, memoryBytes: 1 })),

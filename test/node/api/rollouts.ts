@@ -1,6 +1,7 @@
 /** Runs the leader's rollout controller on the store of a test node. Nothing places or runs the units. */
 import { setImmediate } from 'node:timers/promises'
 import type { Test } from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'
@@ -34,6 +35,7 @@ function startController({ context, store }: Node, signal: AbortSignal): () => P
   new RolloutController(
     {
       ...controllerContext,
+      askMachine: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no proxy runs')),
       resolveImage: () => Promise.reject(new Error('this test has no registry')),
     },
     leaderTerm,

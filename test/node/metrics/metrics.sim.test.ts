@@ -158,6 +158,25 @@ t.test('the history survives the loss of the leader and the move of a unit', asy
   t.equal(latest(await historyOn(cluster, nonMember), 'machinesLost'), 1)
 })
 
+t.test('graphs have no holes because of elections', async (t) => {
+  const cluster = await startCluster()
+  await cluster.runFor(35_000)
+  for (let election = 0; election < 20; election += 1) {
+    const leader = cluster.leader!.machine
+    const next = votersOf(cluster).find((machine) => machine !== leader)!
+    leader.process!.core!.transferTo(next.process!.core!.memberId)
+    await cluster.runFor(3000)
+  }
+  await cluster.runFor(20_000)
+  cluster.leader!.machine.losePower()
+  await cluster.runFor(40_000)
+  const worker = workerOf(cluster)
+  const points = pointsOf(await historyOn(cluster, worker, `/machines/${worker.name}`), 'cpuCores')
+  t.ok(points.length >= 14)
+  t.equal(points.at(-1)![0] - points[0]![0], 10_000 * (points.length - 1))
+  t.ok(points.every(([, cores]) => Math.abs(cores - 0.5) < 0.01))
+})
+
 t.test('the history survives a full restart if only the last member to start has it', async (t) => {
   const cluster = await startCluster()
   await cluster.runFor(25_000)
@@ -201,11 +220,12 @@ t.test('a restricted worker reads no history, and reports only its own units', a
   await startUnit(cluster, 'db.service', unitFile(`MachineID=${cluster.leader!.machine.id}`))
   const unitCounts = { active: 0, activating: 0, deactivating: 0, inactive: 0, failed: 0 }
   const report = {
+    spanMs: 10_000,
     usage: [],
     containers: [{ unit: 'db.service', usage: [9, gibibyte] }],
     unitCounts,
   }
-  for (const method of ['read', 'loads', 'frames', 'relay', 'text']) {
+  for (const method of ['read', 'loads', 'frames', 'relay', 'text', 'requests', 'revisions']) {
     t.equal(await callLeader(cluster, worker, `metrics.${method}`), 'JGD_FORBIDDEN', method)
   }
   const negative = { ...report, usage: [-1] }

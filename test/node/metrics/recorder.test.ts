@@ -13,13 +13,22 @@ function newLeader() {
   const recorder = new Recorder({
     clock: { ...systemClock(), monotonicMs: () => nowMs },
     newSha256,
-    store: () => ({ get: () => undefined, revision: revision(1) }),
+    store: () => ({
+      get: () => undefined,
+      range: () => ({ kind: 'futureRevision', revision: revision(1) }),
+      revision: revision(1),
+    }),
   })
   const machines = ['a', 'b'].map((id) => ({ id, status: 'ready' }) as const)
   return {
     reportAt(atMs: number, machine: string): void {
       nowMs = atMs
-      recorder.receive(machine, { usage: [1], containers: [], unitCounts: countUnits([]) })
+      recorder.receive(machine, {
+        spanMs: 10_000,
+        usage: [1],
+        containers: [],
+        unitCounts: countUnits([]),
+      })
     },
     readUrlAt(atMs: number, value: number | null): void {
       nowMs = atMs

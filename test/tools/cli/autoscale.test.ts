@@ -39,6 +39,7 @@ t.test('a dry run replays the metrics history, reads a URL once, and stores noth
   const cpuCores = [...Array(180).fill(0.5), ...Array(180).fill(2)]
   const jangada = await withTemplate(t, {
     metricsHistory: {
+      requestRates: async () => [],
       read: async () => ({ startMs: Date.now() - 3_600_000, stepMs: 10_000, series: { cpuCores } }),
       machineLoads: async () => ({ atMs: null, machines: [] }),
     },
@@ -60,6 +61,7 @@ t.test(
     const history = { startMs: Date.now() - 3_600_000, stepMs: 10_000 }
     const jangada = await withTemplate(t, {
       metricsHistory: {
+        requestRates: async () => [],
         read: async () => ({ ...history, series: Object.fromEntries(columns) }),
         machineLoads: async () => ({ atMs: null, machines: [] }),
       },

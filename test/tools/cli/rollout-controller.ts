@@ -1,4 +1,5 @@
 /** Runs the leader's real rollout controller on the store of a test node. Its time passes only while a command sleeps. */
+import { JangadaError } from '../../../src/base/errors.ts'
 import type { Node } from '../../node/api/fixture.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
@@ -34,7 +35,11 @@ export function startRolloutController({ store, context }: Node, signal: AbortSi
   const model = new ClusterModel()
   const term = { term: store.leadership.term, electedMs: 0, signal }
   new RolloutController(
-    { ...leader, resolveImage: () => Promise.reject(new Error('this test has no registry')) },
+    {
+      ...leader,
+      askMachine: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no proxy runs')),
+      resolveImage: () => Promise.reject(new Error('this test has no registry')),
+    },
     term,
     model,
   ).start()

@@ -52,6 +52,8 @@ export const autoscalerSchema = Type.Object({
   downWindowMs: Type.Integer({ minimum: 0, maximum: downWindowMsMax }),
   cpu: Type.Optional(usageTargetSchema),
   memory: Type.Optional(usageTargetSchema),
+  /** The requests a second that each instance should get from the proxies. */
+  requests: Type.Optional(positive),
   url: Type.Optional(urlMetricSchema),
   /** Present with `url`: the whole URL, encrypted for the CA's key, in base64. */
   sealed: Type.Optional(Type.String({ maxLength: 65_536 })),

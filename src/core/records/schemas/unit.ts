@@ -61,8 +61,10 @@ const turnSchema = Type.Object({
   from: Type.Optional(text),
   /** The old container was serving, so even an exit with 0 is a failure. */
   mustRun: Type.Optional(Type.Literal(true)),
-  /** A secret has changed during the turn, so a failure may not be the fault of the file. */
-  hasNewSecret: Type.Optional(Type.Literal(true)),
+  /** The container is healthy, but fails more requests than the old version. This stands until the unit is started again. */
+  failure: Type.Optional(text),
+  /** A secret has changed during the turn, or a dependency was down, so a failure may not be the fault of the file. */
+  hasOtherCause: Type.Optional(Type.Literal(true)),
   /** The old container was ready and had no volume, so the scheduler may move the unit to spread its service. */
   mayMove: Type.Optional(Type.Literal(true)),
   /** Another replica has proved this version, so the next unit and the old container wait only for the health check. */

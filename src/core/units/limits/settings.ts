@@ -246,10 +246,10 @@ export const settingRows: readonly SettingRow[] = [
     keys: `Unit.{StartLimitBurst,StartLimitIntervalSec,StartLimitInterval}
       Service.{Restart,RestartSec,TimeoutSec,TimeoutStartSec,TimeoutStopSec,KillMode,Type,RemainAfterExit}
       Service.{StartLimitBurst,StartLimitInterval} X-Compose.Mode
-      X-Fleet.{UpdateParallelism,UpdateDelay,UpdateMonitor,UpdateOrder,UpdateFailureAction,MinAvailable}
+      X-Fleet.{UpdateParallelism,UpdateDelay,UpdateMonitor,UpdateOrder,UpdateFailureAction,UpdateCheckErrorRate,MinAvailable}
       X-Fleet.{Fencing,FencingTimeout,FencingGrace,KeepAnonymousVolumes,RestartUnhealthy,WaitForAttach,AutoRemove}`,
     compose: `restart deploy.restart_policy.{condition,delay,max_attempts,window} x-fencing /x-fencing
-      deploy.update_config.{parallelism,delay,monitor,order,failure_action,max_failure_ratio}`,
+      deploy.update_config.{parallelism,delay,monitor,order,failure_action,max_failure_ratio,x-check-error-rate}`,
   },
   {
     who: 'all',

@@ -22,6 +22,7 @@ export const groupKeys: readonly string[] = [
   'UpdateMonitor',
   'UpdateOrder',
   'UpdateFailureAction',
+  'UpdateCheckErrorRate',
   'OrderScope',
   'KeepAnonymousVolumes',
   'RestartUnhealthy',
@@ -96,7 +97,8 @@ export function readUpdateRule(
   )
   const order = readChoice(options, 'UpdateOrder', ['stop-first', 'start-first'], report)
   const action = readChoice(options, 'UpdateFailureAction', ['pause', 'rollback'], report)
-  if ((count ?? delay ?? monitor ?? order ?? action) === undefined) return undefined
+  const check = readChoice(options, 'UpdateCheckErrorRate', ['true', 'false'], report)
+  if ((count ?? delay ?? monitor ?? order ?? action ?? check) === undefined) return undefined
   if (count !== undefined && !/^[1-9]\d{0,5}$/.test(count.value)) {
     report(
       count.line,
@@ -119,7 +121,8 @@ export function readUpdateRule(
   const startsFirst = order === 'start-first'
   const rollsBack = action === 'rollback' && ({ rollsBack: true } as const)
   const defaults = (delay ?? monitor) === undefined && ({ hasDefaultTimes: true } as const)
-  return { parallelism, delayMs, monitorMs, startsFirst, ...rollsBack, ...defaults }
+  const unchecked = check === 'false' && ({ ignoresErrorRate: true } as const)
+  return { parallelism, delayMs, monitorMs, startsFirst, ...unchecked, ...rollsBack, ...defaults }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>

@@ -32,7 +32,12 @@ import {
 } from './response-schemas.ts'
 import { urlReading } from '../../leader/autoscalers/loop.ts'
 import { sealUrl } from '../../leader/autoscalers/sealed-url.ts'
-import { readScaleTarget, requireProjectAccess, usageGoals } from '../../workloads/scale-target.ts'
+import {
+  readScaleTarget,
+  requireHostName,
+  requireProjectAccess,
+  usageGoals,
+} from '../../workloads/scale-target.ts'
 
 /** The default wait before scaling down. Kubernetes has the same default. */
 const defaultDownWindowMs = 300_000
@@ -133,15 +138,15 @@ function requireTemplate({ limits }: Permissions, name: string): void {
 /** The errors never quote the URL, because it may contain a credential. */
 function requireValid(
   permissions: Permissions,
-  { min, max, cpu, memory, url }: AutoscalerSettings,
+  { min, max, cpu, memory, requests, url }: AutoscalerSettings,
 ): void {
-  const hasUsageMetric = (cpu ?? memory) !== undefined
+  const hasUsageMetric = (cpu ?? memory ?? requests) !== undefined
   if (!hasUsageMetric && url === undefined) {
-    throw badRequest('an autoscaler needs a metric', 'give --cpu, --memory or --url')
+    throw badRequest('an autoscaler needs a metric', 'give --cpu, --memory, --requests or --url')
   }
   if (min > max) throw badRequest(`the minimum ${min} is above the maximum ${max}`)
   if (min === 0 && hasUsageMetric) {
-    throw badRequest('CPU and memory cannot be measured without instances', 'use --min 1')
+    throw badRequest('CPU, memory and requests cannot be measured without instances', 'use --min 1')
   }
   if (url === undefined) return
   // The leader requests the URL from its own network, which the caller might not be able to reach. So only a privileged
@@ -174,6 +179,7 @@ async function check(
   const target = await readScaleTarget(context, name)
   await target.requireMayScale(permissions)
   const { min, max, downWindowMs = defaultDownWindowMs } = settings
+  if (settings.requests !== undefined) requireHostName(name, target)
   const goals = usageGoals({ ...settings, name }, target.needs)
   return { all, target, goals, rules: { min, max, downWindowMs } }
 }
@@ -192,7 +198,7 @@ async function decideSet(
       hint: 'remove one: jangada service autoscale rm',
     })
   }
-  const { cpu, memory, url } = settings
+  const { cpu, memory, requests, url } = settings
   const ca = await readCa(context.store)
   const record: AutoscalerRecord = {
     v: 1,
@@ -200,6 +206,7 @@ async function decideSet(
     ...rules,
     ...(cpu && { cpu: { value: cpu.value, unit: cpu.unit } }),
     ...(memory && { memory: { value: memory.value, unit: memory.unit } }),
+    ...(requests !== undefined && { requests }),
     ...(url && {
       url: {
         origin: new URL(url.address).origin,
@@ -259,17 +266,20 @@ async function listAutoscalers(
     throw error
   })
   return {
-    autoscalers: visible.map(({ name, min, max, downWindowMs, cpu, memory, url, changedMs }) => ({
-      name,
-      min,
-      max,
-      downWindowMs,
-      changedMs,
-      ...(cpu && { cpu }),
-      ...(memory && { memory }),
-      ...(url && { url }),
-      lastRound: rounds.find((each) => each.name === name)?.round ?? null,
-    })),
+    autoscalers: visible.map(
+      ({ name, min, max, downWindowMs, cpu, memory, requests, url, changedMs }) => ({
+        name,
+        min,
+        max,
+        downWindowMs,
+        changedMs,
+        ...(cpu && { cpu }),
+        ...(memory && { memory }),
+        ...(requests !== undefined && { requests }),
+        ...(url && { url }),
+        lastRound: rounds.find((each) => each.name === name)?.round ?? null,
+      }),
+    ),
   }
 }
 
@@ -286,11 +296,15 @@ async function dryRun(
     context.metricsHistory.read({ scope: { kind: 'unit', name: row }, rangeMs: dryRunRangeMs })
   const { startMs, stepMs, series } = await historyOf(name)
   const withTotals = (goal: UsageGoal) => ({ goal, totals: series[seriesOf[goal.metric]] ?? [] })
-  const usage = { startMs, stepMs, metrics: goals.map(withTotals) }
   const urlHistory = url && (await historyOf(urlRowName(context.crypto, url)))
   // The two histories may begin at different steps, so the URL's values are looked up by time.
   const times = (series[seriesOf.cpu] ?? []).map((_, step) => startMs + step * stepMs)
   const totals = urlHistory ? times.map((atMs) => urlValueAt(urlHistory, atMs)) : []
+  const requests =
+    settings.requests === undefined
+      ? undefined
+      : { target: settings.requests, totals: await requestRatesAt(context, name, times) }
+  const usage = { startMs, stepMs, metrics: goals.map(withTotals), requests }
   const reading = url
     ? urlReading(await context.autoscalers.readUrl(url), url.perInstance, instances)
     : null
@@ -302,4 +316,16 @@ async function dryRun(
     urlHistoryStartMs: times[totals.findIndex((total) => total !== null)] ?? null,
     firstRound: target.whyPaused === undefined ? firstRound(rules, usage, now) : null,
   }
+}
+
+async function requestRatesAt(
+  { metricsHistory }: ApiContext,
+  service: string,
+  timesMs: readonly number[],
+) {
+  const query = { scope: { kind: 'service', service }, rangeMs: dryRunRangeMs } as const
+  const { startMs, stepMs, series } = await metricsHistory.read(query)
+  return timesMs.map(
+    (atMs) => series['requestsPerSecond']?.[Math.floor((atMs - startMs) / stepMs)] ?? null,
+  )
 }

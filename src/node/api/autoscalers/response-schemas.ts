@@ -18,6 +18,9 @@ const usageTargetSchema = namedSchema(
 const usageTargets = {
   cpu: Type.Optional(usageTargetSchema),
   memory: Type.Optional(usageTargetSchema),
+  ...fieldsOf(records.autoscalerSchema, {
+    requests: 'The target per instance for the requests a second to its host names.',
+  }),
 }
 const { downWindowMs, ...counts } = fieldsOf(records.autoscalerSchema, {
   min: 'The minimum number of instances. It may be 0 if a URL is the only metric.',

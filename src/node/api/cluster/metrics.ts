@@ -3,8 +3,11 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
+import type { HostOwner } from '../../../base/network/proxy.ts'
+import { figureNames, type RequestSubject } from '../../../core/metrics/requests.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
-import { machines } from '../../../core/records/keyspace.ts'
+import { ownerNameOf } from '../../../core/proxy/names.ts'
+import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   coversInstances,
@@ -26,6 +29,8 @@ import { permissionsOf, type Caller, type Route, route } from '../route.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 
+type UsageScope = Exclude<HistoryScope, RequestSubject>
+
 const historyQuery = Type.Object({
   rangeSeconds: Type.Integer({
     minimum: 1,
@@ -46,7 +51,8 @@ const historyResponseSchema = namedSchema(
     series: map(
       list(nullable(number())),
       `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
-        `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}.`,
+        `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}. ` +
+        `A history of requests has only ${figureNames.join(', ')}.`,
     ),
   },
 )
@@ -69,6 +75,7 @@ const loadsResponseSchema = namedSchema(
 
 export const metricsRoutes = (context: ApiContext): Route[] => [
   ...historyRoutes(context),
+  ...requestRoutes(context),
   route({
     method: 'GET',
     url: '/v1/metrics/loads',
@@ -109,7 +116,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
 function historyRoutes(context: ApiContext): Route[] {
   const shared = { method: 'GET', access: 'monitor' } as const
   const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
-  const read = async (caller: Caller, scope: HistoryScope, rangeSeconds: number) => {
+  const read = async (caller: Caller, scope: UsageScope, rangeSeconds: number) => {
     await requireMayReadHistory(context, permissionsOf(caller), scope)
     return context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
   }
@@ -155,7 +162,61 @@ function historyRoutes(context: ApiContext): Route[] {
   ]
 }
 
-function unitScope(name: string): HistoryScope {
+function requestRoutes(context: ApiContext): Route[] {
+  const shared = { method: 'GET', access: 'monitor', allowsLimitedTokens: true } as const
+  const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
+  const read = (scope: RequestSubject, rangeSeconds: number) =>
+    context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
+  return [
+    route({
+      ...shared,
+      url: '/v1/hosts/:host/requests/history',
+      schema: {
+        ...schema,
+        operationId: 'getHostRequests',
+        summary: 'The requests for a host name since it has its owner, for up to one day',
+      },
+      handler: async ({ params, query, caller }) =>
+        read(await findHost(context, permissionsOf(caller), params.host), query.rangeSeconds),
+    }),
+    route({
+      ...shared,
+      url: '/v1/services/:name/requests/history',
+      schema: {
+        ...schema,
+        operationId: 'getServiceRequests',
+        summary: 'The requests that the proxies have passed to a service, for up to one day',
+      },
+      handler: async ({ params: { name }, query, caller }) => {
+        await requireMayReadHistory(context, permissionsOf(caller), unitScope(name))
+        return read({ kind: 'service', service: name }, query.rangeSeconds)
+      },
+    }),
+  ]
+}
+
+/** All services of a project share its host names. */
+const coversOwner = (limits: TokenLimits, { project, service }: HostOwner): boolean =>
+  limits.project === undefined
+    ? coversInstances(limits, project === undefined ? service : `${project}-*@.service`)
+    : limits.project === project
+
+/** To a limited caller, the name of another owner does not exist. */
+async function findHost(
+  { store }: ApiContext,
+  { limits = {} }: Permissions,
+  host: string,
+): Promise<RequestSubject> {
+  const all = await listRecords(store, hosts, 'local')
+  const record = all.find(({ value }) => value.host === host)?.value
+  if (record !== undefined && coversOwner(limits, record))
+    return { kind: 'host', owner: ownerNameOf(record), host }
+  throw new JangadaError('JGD_NOT_FOUND', 'no service has this host name', {
+    hint: '"jangada hosts" lists them',
+  })
+}
+
+function unitScope(name: string): UsageScope {
   const parsed = parseUnitName(name)
   if (parsed.ok) return { kind: 'unit', name }
   throw new JangadaError('JGD_BAD_REQUEST', `the name of the unit is not valid: ${parsed.reason}`)
@@ -191,7 +252,7 @@ async function visibleMachines(
 export async function requireMayReadHistory(
   { store }: Pick<ApiContext, 'store'>,
   permissions: Permissions,
-  scope: HistoryScope,
+  scope: UsageScope,
 ): Promise<void> {
   const { limits } = permissions
   if (limits === undefined) return

@@ -126,12 +126,21 @@ export interface Paged<Item> {
 
 export interface Graph {
   readonly title: string
-  readonly unit: 'cores' | 'bytes' | 'bytes/s' | 'rows' | 'rows/s'
+  readonly unit: 'cores' | 'bytes' | 'bytes/s' | 'rows' | 'rows/s' | 'requests/s' | 'ms'
   /** The times of the values: even steps, or an ascending list. */
   readonly times: { readonly startMs: number; readonly stepMs: number } | readonly number[]
   /** If set, the graph is drawn in the colour of this health value. */
   readonly health?: 'good' | 'bad'
+  /** Moments to point out, such as deployments. */
+  readonly marks?: readonly { readonly atMs: number; readonly label: string }[]
   readonly lines: readonly { readonly label: string; readonly values: readonly (number | null)[] }[]
+}
+
+export interface RequestGraphs {
+  /** The host names and services of a project. The query's `filter` chooses one. */
+  readonly choices: readonly string[]
+  readonly chosen: string
+  readonly graphs: readonly Graph[]
 }
 
 export interface MachineLink {
@@ -301,6 +310,8 @@ export interface ProjectPage {
   readonly kind: 'project'
   readonly project: ServiceItem
   readonly services: readonly ServiceItem[]
+  /** Undefined without host names. */
+  readonly requests: RequestGraphs | undefined
   readonly instances: Paged<Instance>
   /** Needs the scope `read`, like `volumes`. */
   readonly history: History | undefined

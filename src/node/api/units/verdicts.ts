@@ -104,7 +104,7 @@ function mayBeRolledBack(service: Service | undefined, unit: UnitRecord): boolea
   return (
     unit.desired === 'launched' &&
     unit.turn?.from !== undefined &&
-    unit.turn.hasNewSecret === undefined &&
+    unit.turn.hasOtherCause === undefined &&
     unit.revision === entry?.version.revision &&
     entry?.cause !== 'automatic-rollback' &&
     unitFileOf(unit).update?.rollsBack === true

@@ -31,6 +31,7 @@ import { defaults } from '../../../core/records/settings.ts'
 import { operationsOf } from '../../../core/upgrade/maintenance.ts'
 import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import type { CertificateController } from '../certificates.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
@@ -52,6 +53,7 @@ export interface AlertSources {
     'hasRecords' | 'records' | 'unplaced' | 'placementsOnOtherMachines'
   >
   readonly quorum: () => QuorumReport
+  readonly metricsHistory: Pick<HistoryKeeper, 'recentRequests'>
   readonly certificates: Pick<CertificateController, 'facts'>
   readonly forecast: Pick<Forecast, 'update' | 'summary'>
   readonly model: Pick<ClusterModel, 'states'>

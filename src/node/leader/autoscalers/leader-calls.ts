@@ -8,7 +8,7 @@ import { defineCall, noRequest } from '../../wire/calls.ts'
 
 export const readingSchema = Type.Object(
   {
-    metric: Type.Enum(['cpu', 'memory', 'url']),
+    metric: Type.Enum(['cpu', 'memory', 'requests', 'url']),
     target: Type.Number({
       description: 'The target per instance: CPU cores, bytes, or an amount of the URL metric.',
     }),

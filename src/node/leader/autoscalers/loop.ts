@@ -8,9 +8,11 @@ import {
   type Reading,
   readingFromTotal,
   readingFromUsage,
+  requestsReading,
 } from '../../../core/autoscale/formula.ts'
 import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
 import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
+import { meanOf, totalOf } from '../../../core/metrics/requests.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -21,7 +23,12 @@ import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { restorePermissions } from '../../workloads/permissions.ts'
 import type { Round } from './leader-calls.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
-import { readScaleTarget, type ScaleTarget, usageGoals } from '../../workloads/scale-target.ts'
+import {
+  readScaleTarget,
+  requireHostName,
+  type ScaleTarget,
+  usageGoals,
+} from '../../workloads/scale-target.ts'
 import { requireSpaceForReplicas } from '../../workloads/store-space.ts'
 
 /** A problem is reported only after this long, to ignore short gaps in the data after a unit start or an election. */
@@ -29,7 +36,7 @@ const reportAfterMs = 120_000
 
 export interface LoopSources {
   readonly states: RunningStates
-  readonly history: Pick<HistoryKeeper, 'latestUsage'>
+  readonly history: Pick<HistoryKeeper, 'latestUsage' | 'recentRequests'>
   /** Never rejects. */
   readonly readUrl: (autoscaler: AutoscalerRecord, signal: AbortSignal) => Promise<UrlMetric>
 }
@@ -103,6 +110,7 @@ export class AutoscalerLoop {
       const targetPerInstance = autoscaler.url?.perInstance
       readings = [
         ...usage,
+        ...this.#requestReadings(target),
         ...(urlMetric && targetPerInstance
           ? [urlReading(urlMetric, targetPerInstance, count)]
           : []),
@@ -145,6 +153,16 @@ export class AutoscalerLoop {
         ),
       ),
     }
+  }
+
+  #requestReadings(target: ScaleTarget): readonly Reading[] {
+    const { name, requests } = this.#stored.value
+    if (requests === undefined) return []
+    requireHostName(name, target)
+    const steps = this.#sources.history.recentRequests({ kind: 'service', service: name })
+    // These steps cover the time since the last round.
+    const perSecond = steps.length === 0 ? null : totalOf(meanOf(steps.slice(-2)))
+    return [requestsReading(perSecond, requests, target.instances.length)]
   }
 
   /** Resolves with false if the autoscaler or its target has changed since it was read. */

@@ -23,6 +23,7 @@ import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
 import { type ImageCheckContext, ImageChecks } from './image-checks.ts'
+import { type ResponseCalls, ResponseCollector } from './responses.ts'
 import { readSiblings, readSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
@@ -41,6 +42,7 @@ export class RolloutController {
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
   readonly #runner: Runner
+  readonly #responses: ResponseCollector
   /** The services that need a step. */
   #dirty = new Set<string>()
   /** Pairs each service with the services that its last step has looked at. */
@@ -52,10 +54,15 @@ export class RolloutController {
   /** By service: the last failure that was handled, so that a refused rollback is reported once. */
   readonly #handledFailures = new Map<string, string>()
 
-  constructor(context: ImageCheckContext, leaderTerm: LeaderTerm, model: ClusterModel) {
+  constructor(
+    context: ImageCheckContext & ResponseCalls,
+    leaderTerm: LeaderTerm,
+    model: ClusterModel,
+  ) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
+    this.#responses = new ResponseCollector(context, leaderTerm, model)
     this.imageChecks = new ImageChecks(context, model, (service) => this.#requestFullStep(service))
     this.#runner = new Runner(context, leaderTerm, {
       pass: () => this.#run(),
@@ -199,7 +206,7 @@ export class RolloutController {
     slices: TimeSlices,
   ): Promise<readonly Writes[] | undefined> {
     try {
-      const service = readSituation(this.#model, name)
+      const service = readSituation(this.#model, name, this.#responses)
       const { units } = memory.set
       const step = await slices.runToEnd(this.#stepOf(service, memory))
       if (step.status === undefined || (step.isAtRest && units.all.length <= fewRows))

@@ -13,8 +13,13 @@ import type {
 } from '../../../core/rollout/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { ResponseCollector } from './responses.ts'
 
-export function readSituation(model: ClusterModel, name: string): ServiceSituation {
+export function readSituation(
+  model: ClusterModel,
+  name: string,
+  responses?: ResponseCollector,
+): ServiceSituation {
   const stored = model.services.get(name)
   // The files are copied now, because the model may change while a step is paused.
   const files = new Map(
@@ -36,6 +41,7 @@ export function readSituation(model: ClusterModel, name: string): ServiceSituati
     rulesOf: (unit, id) =>
       rulesOf(unit, id, files.get(id) ?? model.revisions.get(name, id)?.value.file),
     restartVersionOf: (secret) => model.secrets.get(secret)?.value.restartVersion,
+    responsesOf: (hash) => responses?.intervalsOf(name, hash) ?? [],
   }
 }
 

@@ -18,6 +18,7 @@ const setOptions = {
   max: { ...wholeNumber('Maximum number of instances'), demandOption: true },
   cpu: text('Target per instance: CPU cores such as 0.5, or 70% of its reservation'),
   memory: text('Target per instance: a size such as 512M, or 70% of its reservation'),
+  requests: text('Target per instance: requests a second to its host names'),
   url: text(
     'URL that returns the total load, such as a queue length; - reads the URL from standard input',
   ),
@@ -42,6 +43,7 @@ export const set = defineCommand({
       .example([
         ['$0 service autoscale set web@ --max 10 --cpu 70%', ''],
         ['$0 service autoscale set shop/web --max 10 --memory 512M --dry-run', ''],
+        ['$0 service autoscale set shop/web --max 10 --requests 50', ''],
         ['$0 service autoscale set mail@ --max 9 --url - --per-instance 50 < url', ''],
       ])
       .epilogue('With several metrics, the one that needs the most instances decides.'),
@@ -66,13 +68,17 @@ export const set = defineCommand({
 
 /** Undefined when the user cancelled the prompt. Throws JGD_USAGE. */
 async function readSettings(args: SetArguments): Promise<AutoscalerSettings | undefined> {
-  const { min, max, cpu, memory, url, field, 'per-instance': share, 'down-after': downMs } = args
+  const { min, max, cpu, memory, requests } = args
+  const { url, field, 'per-instance': share, 'down-after': downMs } = args
   const settings = {
     min,
     max,
     ...(downMs !== undefined && { downWindowMs: downMs }),
     ...(cpu !== undefined && { cpu: usageTarget('--cpu', cpu, Number) }),
     ...(memory !== undefined && { memory: usageTarget('--memory', memory, parseBytes) }),
+    ...(requests !== undefined && {
+      requests: requirePositive('--requests', requests, Number(requests)),
+    }),
   }
   if (url === undefined) {
     if ((field ?? share) === undefined) return settings
@@ -118,7 +124,7 @@ const urlHistoryText = (startMs: number | null, nowMs: number): string =>
 function printDryRun(
   args: TableArguments,
   name: string,
-  { cpu, memory }: AutoscalerSettings,
+  { cpu, memory, requests }: AutoscalerSettings,
   { instances, replay, url, urlHistoryStartMs, firstRound }: AutoscalerDryRun,
 ): void {
   const { printLines, wallMs } = args.environment
@@ -128,7 +134,7 @@ function printDryRun(
     printLines([`${start}, when the load needed ${countText(startCount, 'instance')}.`])
     if (changes.length > 0) printTable(args, changeColumns(wallMs()), changes)
     else printLines(['The autoscaler would have kept that number.'])
-  } else if ((cpu ?? memory) !== undefined) {
+  } else if ((cpu ?? memory ?? requests) !== undefined) {
     printLines([`No instance of ${name} was measured in the last hour.`])
   }
   if (url !== null) {

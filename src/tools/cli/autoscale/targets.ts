@@ -44,7 +44,8 @@ export function metricsText(row: AutoscalerRow): string {
     return `${metric} ${unit === 'percent' ? `${value}%` : amountText(metric, value)}`
   })
   const url = row.url ? [`url ${row.url.perInstance} per instance from ${row.url.origin}`] : []
-  return [...usage, ...url].join(', ')
+  const requests = row.requests === undefined ? [] : [`requests ${row.requests}/s`]
+  return [...usage, ...requests, ...url].join(', ')
 }
 
 export const readingColumns: readonly Column<MetricReading>[] = [
@@ -52,7 +53,9 @@ export const readingColumns: readonly Column<MetricReading>[] = [
   {
     name: 'value',
     cell: ({ metric, result }) =>
-      result ? `${amountText(metric, result.value)} ${metric === 'url' ? 'in all' : 'each'}` : '',
+      result
+        ? `${amountText(metric, result.value)} ${metric === 'url' || metric === 'requests' ? 'in all' : 'each'}`
+        : '',
   },
   { name: 'target', cell: ({ metric, target }) => `${amountText(metric, target)} each` },
   { name: 'needs', cell: ({ result }) => String(result?.needed ?? '') },

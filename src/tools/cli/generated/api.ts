@@ -387,6 +387,12 @@ export interface AutoscalerRow {
   cpu?: UsageTarget
   /** The target for the mean usage per instance. */
   memory?: UsageTarget
+  /**
+   * The target per instance for the requests a second to its host names.
+   * @min 0.001
+   * @max 9007199254740992
+   */
+  requests?: number
   url?: {
     /**
      * The scheme, host and port of the URL.
@@ -435,6 +441,12 @@ export interface AutoscalerSettings {
   cpu?: UsageTarget
   /** The target for the mean usage per instance. */
   memory?: UsageTarget
+  /**
+   * The target per instance for the requests a second to its host names.
+   * @min 0.001
+   * @max 9007199254740992
+   */
+  requests?: number
   url?: {
     /**
      * An http or https URL. It may contain a user and a password.
@@ -2523,7 +2535,7 @@ export interface MembersResponse {
 
 /** The result of one metric. */
 export interface MetricReading {
-  metric: 'cpu' | 'memory' | 'url'
+  metric: 'cpu' | 'memory' | 'requests' | 'url'
   /** The target per instance: CPU cores, bytes, or an amount of the URL metric. */
   target: number
   /** Null without data. */
@@ -2543,7 +2555,7 @@ export interface MetricsHistoryResponse {
   startMs: number
   /** The time between two points. A point is the mean of its step. */
   stepMs: number
-  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. */
+  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. A history of requests has only requestsPerSecond, status2xxPerSecond, status3xxPerSecond, status4xxPerSecond, status5xxPerSecond, latencyP50Ms, latencyP95Ms. */
   series: Record<string, readonly (number | null)[]>
 }
 
@@ -5894,6 +5906,46 @@ export abstract class Operations {
     return this.requestJson({
       method: 'GET',
       path: `/v1/units/${encodeURIComponent(name)}/metrics/history`,
+      query,
+    })
+  }
+
+  /** The requests for a host name since it has its owner, for up to one day. */
+  getHostRequests(
+    host: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/hosts/${encodeURIComponent(host)}/requests/history`,
+      query,
+    })
+  }
+
+  /** The requests that the proxies have passed to a service, for up to one day. */
+  getServiceRequests(
+    name: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/services/${encodeURIComponent(name)}/requests/history`,
       query,
     })
   }

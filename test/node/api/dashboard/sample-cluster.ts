@@ -401,8 +401,15 @@ function inventedResponses(machines: number): NodeChanges {
           networkTransmitBytesPerSecond: wave(1e6),
           diskReadBytesPerSecond: wave(2e4),
           diskWriteBytesPerSecond: wave(3e5),
+          requestsPerSecond: wave(40),
+          status4xxPerSecond: wave(1.5),
+          status5xxPerSecond: wave(0.1),
+          latencyP50Ms: wave(18),
+          latencyP95Ms: wave(90),
         },
       }),
+      requestRates: async (subjects) =>
+        subjects.map(() => [38, 2, 1.5, 0.1, 2, 10, 20, 8, 1.6, 0, 0, 0, 0, 1]),
       machineLoads: async () => ({
         atMs: clock.wallMs(),
         machines: Array.from({ length: machines }, (_, at) => ({

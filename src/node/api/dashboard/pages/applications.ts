@@ -14,6 +14,7 @@ import type { ListedUnit } from '../unit-groups.ts'
 import type { ApplicationsPage, Health, HealthCounts, ProjectPage, ServiceItem } from '../views.ts'
 import { projectHistory } from './history.ts'
 import { volumeItems, volumesRequest } from './lists.ts'
+import { requestGraphs } from './request-graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 import { readableEvent, revisionOf } from './source.ts'
 import { readableImageName } from '../../../../base/units/blobs.ts'
@@ -194,6 +195,7 @@ export function projectPage(source: PageSource): ProjectPage {
     services: project.services.map((each) => serviceItem(source, each)),
     instances: instancesOf(source, rowsOf(project.services.flatMap(({ units }) => units))),
     history: projectHistory(source, name),
+    requests: requestGraphs(source, name, project.services),
     volumes: all && volumeItems(all.volumes.filter(({ units }) => units.some(isOwn))),
     events: latestEvents(
       source,

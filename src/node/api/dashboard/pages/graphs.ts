@@ -7,7 +7,7 @@ import type { PageSource } from './source.ts'
 /** Responses are cached for half of the 10 s between two samples. */
 export const metricsMaxAgeMs = 5000
 
-interface GraphDefinition {
+export interface GraphDefinition {
   readonly title: string
   readonly unit: Graph['unit']
   /** Maps the label of each line to the name of its series. */
@@ -38,28 +38,33 @@ export function graphsOf(
   url: '/v1' | '/v1/machines/:machine' | '/v1/units/:name',
   params: Readonly<Record<string, string>> = {},
 ): readonly Graph[] | undefined {
-  const rangeSeconds = String(graphRangeSeconds[source.query.range ?? '15m'])
-  const { value: history } = source.getCached<TimeSeries>({
-    url: `${url}/metrics/history`,
-    params,
-    query: { rangeSeconds },
-    maxAgeMs: metricsMaxAgeMs,
-  })
-  if (history === undefined) return undefined
-  return graphsOfHistory(history)
+  const history = readHistory(source, `${url}/metrics/history`, params)
+  return history && graphsOfHistory(history)
+}
+
+export function readHistory(
+  source: PageSource,
+  url: string,
+  params: Readonly<Record<string, string>>,
+): TimeSeries | undefined {
+  const query = { rangeSeconds: String(graphRangeSeconds[source.query.range ?? '15m']) }
+  return source.getCached<TimeSeries>({ url, params, query, maxAgeMs: metricsMaxAgeMs }).value
 }
 
 /** Hides empty graphs, unless all are empty. Some kernels do not report every metric. */
 function buildGraphs(history: TimeSeries): Graph[] {
-  const all = allGraphs(history)
+  const all = allGraphs(graphDefinitions, history)
   const measured = all.filter(({ lines }) =>
     lines.some(({ values }) => values.some((value) => value !== null)),
   )
   return measured.length > 0 ? measured : all
 }
 
-const allGraphs = ({ startMs, stepMs, series }: TimeSeries): Graph[] =>
-  graphDefinitions.map(({ title, unit, seriesByLine }) => ({
+export const allGraphs = (
+  definitions: readonly GraphDefinition[],
+  { startMs, stepMs, series }: TimeSeries,
+): Graph[] =>
+  definitions.map(({ title, unit, seriesByLine }) => ({
     title,
     unit,
     times: { startMs, stepMs },

@@ -1,0 +1,52 @@
+/** What speaks for or against a replica's new version, besides the state of its own container. */
+import type { Turn } from '../records/schemas/unit.ts'
+import { compareErrorRates, intervalsMin } from './error-rates.ts'
+import { isLaunched, isServing, type Replica } from './replicas.ts'
+import type { JudgeInput } from './turns.ts'
+
+/** How often the responses of a replica in its turn are judged. */
+export const intervalMs = 1000
+/** A turn waits this long at most for the requests that would settle a suspicion. */
+export const doubtMsMax = 60_000
+
+export interface Evidence {
+  /** The turn must not end yet, whatever the container does. */
+  readonly isInDoubt: boolean
+  /** What the turn must record, because a later step or leader could not find it out again. */
+  readonly findings: Pick<Turn, 'failure' | 'hasOtherCause'>
+}
+
+export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
+  // While a dependency is down, responses say nothing about the version.
+  if (watchesDependencies(replica) && input.dependencyWaitOf(replica.rules, 'serve') !== undefined)
+    return { isInDoubt: false, findings: { hasOtherCause: true } }
+  const old = comparedRevisionOf(replica, input)
+  if (old === undefined) return { isInDoubt: false, findings: {} }
+  const { service, watch } = input
+  const { pointer, turn, condition } = replica
+  const intervals = service.responsesOf(pointer.hash)
+  const comparison = compareErrorRates(intervals, { new: pointer.revision, old })
+  if (comparison.kind === 'worse')
+    return { isInDoubt: true, findings: { failure: comparison.reason } }
+  watch.wakeAfter(intervalMs)
+  // A new leader has no responses yet.
+  const isUnmeasured = intervals.length < intervalsMin && (turn?.delayMs ?? 0) > 0
+  const isOverdue = watch.hasLasted(`compared ${pointer.hash} ${condition.kind}`, doubtMsMax)
+  return { isInDoubt: !isOverdue && (isUnmeasured || comparison.kind === 'suspect'), findings: {} }
+}
+
+/** The replica replaces a container that served, so its dependencies were met when its turn began. */
+export const watchesDependencies = ({ turn, change }: Replica): boolean =>
+  turn?.mustRun === true && turn.failure === undefined && change === undefined
+
+/** The revision that the replica replaces, if the proxies may send requests to both. */
+function comparedRevisionOf(replica: Replica, { service }: JudgeInput): string | undefined {
+  const { turn, change, rules, pointer, condition } = replica
+  if (rules.comparesErrorRates !== true || change !== undefined) return undefined
+  if (pointer.revision === turn?.from || pointer.revision === service.status?.stable)
+    return undefined
+  // With start-first, a new container gets requests while it counts as starting.
+  const mayServe =
+    condition.kind === 'ready' || (condition.kind === 'starting' && isServing(replica))
+  return mayServe && isLaunched(replica) ? turn?.from : undefined
+}
