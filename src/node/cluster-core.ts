@@ -110,6 +110,7 @@ import { Forwarder } from './wire/forwarder.ts'
 import { type CallContext, handle, type Handler, Handlers } from './wire/handlers.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
+import { askForLogin, type Login, loginHandler, type LoginRequest } from './secrets/proxy-logins.ts'
 
 /**
  * How long `start` waits for the local replica. If reading the Raft log takes longer, everything else starts
@@ -356,6 +357,7 @@ export class ClusterCore {
       ...this.alerting.handlers(),
       ...secretHandlers(this.enrol),
       certificateHandler(this.enrol),
+      loginHandler(this.enrol),
       secondClusterHandler(this.#secondClusterContext()),
       handle(identityCall, (request, context) => this.#answerIdentity(request, context)),
       handle(explainCall, (unit) => this.#leaderControllers?.explain(unit) ?? null),
@@ -654,6 +656,10 @@ export class ClusterCore {
   /** A certificate with its key, while a proxy is placed on this machine. Rejects like `askForSecret`. */
   fetchCertificate(name: string): Promise<ServedCertificate> {
     return askForCertificate(this.forwarder, name)
+  }
+
+  fetchLogin(request: LoginRequest): Promise<Login> {
+    return askForLogin(this.forwarder, request)
   }
 
   /** Whether a secret has this value, as in `compareSecret`. Rejects like `askWhetherSecretMatches`. */

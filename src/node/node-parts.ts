@@ -173,6 +173,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
     memberId: () => core.memberId,
     leadershipLossesMs: () => core.memberStore?.member.leadershipLossesMs ?? [],
     fetchSecret: (request) => core.fetchSecret(request),
+    fetchLogin: (request) => core.fetchLogin(request),
     fetchCertificate: (name) => core.fetchCertificate(name),
     plainPort: webPort,
     caKeyHash: () => crypto.issuerKeyHashes(context.state.identity.certificatePem)[0],

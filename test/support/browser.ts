@@ -17,9 +17,12 @@ export const screens = {
  * The browser ignores certificate errors. `prefix` is a wrapper command, for example to enter the network namespace of
  * a test cluster.
  */
-export async function launchBrowser(prefix: readonly string[] = []): Promise<Browser> {
+export async function launchBrowser(
+  prefix: readonly string[] = [],
+  moreFlags: readonly string[] = [],
+): Promise<Browser> {
   // Chromium's sandbox does not run as root.
-  const flags = ['--no-sandbox', '--disable-gpu', '--font-render-hinting=none']
+  const flags = ['--no-sandbox', '--disable-gpu', '--font-render-hinting=none', ...moreFlags]
   const allFlags = await defaultArgs({ headless: 'shell', args: flags })
   return launch({
     executablePath: '/usr/bin/env',

@@ -16,6 +16,7 @@ import {
 import { proxySettingsOf } from '../../src/core/records/settings.ts'
 import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
 import { condaPrefix } from './conda.ts'
+import type { ProxySettings } from '../../src/base/network/proxy.ts'
 
 /** The newest one on conda-forge, which is older than the default of `proxy-image`. */
 const version = '3.7.1'
@@ -42,11 +43,15 @@ async function freePort(): Promise<number> {
 }
 
 /** Runs Traefik on the loopback address, with the options of the cluster's proxy. */
-export async function startTraefik() {
+export async function startTraefik(settings: Partial<ProxySettings> = {}) {
   const directory = mkdtempSync(path.join(tmpdir(), 'traefik-'))
   const file = path.join(directory, routesFile.name)
   const port = await freePort()
-  const unitFile = proxyUnitFile({ ...proxySettingsOf(undefined), image: testedProxyImage })
+  const unitFile = proxyUnitFile({
+    ...proxySettingsOf(undefined),
+    image: testedProxyImage,
+    ...settings,
+  })
   const options = unitFile
     .slice(unitFile.indexOf(testedProxyImage))
     .replace(routesFile.directory, directory)
@@ -88,5 +93,5 @@ export async function startTraefik() {
     rmSync(directory, { recursive: true })
   }
 
-  return { pid: child.pid, ask, load, stop }
+  return { pid: child.pid, port, ask, load, stop }
 }

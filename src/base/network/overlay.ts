@@ -50,10 +50,21 @@ export interface ServicePort {
   readonly hostAddress?: string
 }
 
-/** `ServiceHost=`: a host name in lower case, and the container's port to which the proxy sends its requests. */
+/** `ServiceHost=`: a route of the proxy. `docs/how-to/host-names.md` describes the keys. Defaults are absent. */
 export interface ServiceHost {
+  /** In lower case. It may begin with `*.`. */
   readonly host: string
-  readonly port: number
+  /** The container's port. A route has either this or `redirect`. */
+  readonly port?: number
+  readonly redirect?: string
+  /** It does not end with a slash. */
+  readonly path?: string
+  readonly stripsPath?: true
+  readonly login?: string
+  readonly forwardAuth?: string
+  readonly allow?: string[]
+  readonly protocol?: 'https' | 'grpc'
+  readonly isSticky?: true
 }
 
 /** `8080/tcp` */

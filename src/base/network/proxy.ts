@@ -26,6 +26,8 @@ export interface ProxySettings {
   readonly replicas: number
   /** `LABEL=VALUE`. Undefined allows all machines. */
   readonly machines: string | undefined
+  /** The addresses of the load balancers whose `X-Forwarded-For` the proxy believes. */
+  readonly trustedRanges: readonly string[]
 }
 
 export const urlOfHost = (host: string, { https }: ProxySettings['ports']): string =>
@@ -39,3 +41,18 @@ export interface HostOwner {
 
 export const isOwnedBy = (claim: HostOwner, { service, project }: HostOwner): boolean =>
   claim.project === project && (project !== undefined || claim.service === service)
+
+/** For the routes of one unit or one host name, as JSON. Every proxy's machine has a copy. */
+export const routesCharactersMax = 32_768
+
+/** The wildcard that covers the name. As in certificates, it stands for one label. */
+export const wildcardOver = (host: string): string => host.replace(/^[^.]*/, '*')
+
+export const isUnderPath = (path: string, prefix: string): boolean =>
+  prefix === '/' || `${path}/`.startsWith(`${prefix}/`)
+
+/** Unlike `URL`, this repairs nothing. All parts are empty unless the text begins with `https://`. */
+export function splitUrl(url: string): { host: string; path: string; query: string } {
+  const [, host = '', path = '', query = ''] = /^https:\/\/([^/?]*)([^?]*)(.*)$/s.exec(url) ?? []
+  return { host, path, query }
+}

@@ -454,6 +454,19 @@ function addConfigOrSecret(
   }
 }
 
+/** The value of the secret that `use` names, or its name in the cluster if it is external. Undefined after an error. */
+export function readSecret(context: ServiceContext, use: Field): Uint8Array | string | undefined {
+  const { project } = context
+  const key = use.text() ?? ''
+  const declared = declarationOf(context, 'secrets', key, use)
+  if (declared === undefined) return undefined
+  const { name, isExternal } = declaredName(project.name, key, declared)
+  const content = contentOf(context, declared, isExternal)
+  if (isExternal) return name
+  if (content === undefined) return undefined
+  return bytesOf(project.computer, content) ?? declared.error('a secret must be one file')
+}
+
 const defaultAccess: FileAccess = { mode: 0o444, uid: 0, gid: 0 }
 
 type WrittenAccess = { readonly [key in keyof FileAccess]?: number | undefined }

@@ -62,7 +62,7 @@ export interface ServicePlan {
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
   /** The values of `ServiceHost=`. */
-  hosts?: readonly string[]
+  hosts?: readonly HostPlan[]
   /** If true, the other machines forward the published ports to the machine that runs the service. */
   forwardsPorts: boolean
   /** The path at which the container gets the cluster's read-only docker.sock. */
@@ -171,8 +171,14 @@ export interface SecretPlan {
   /** Unique within the project. */
   readonly name: string
   readonly value: Uint8Array
-  /** The options of `--secret`. */
-  readonly options: string
+  /** The options of `--secret`. Absent for a login, which the container does not get. */
+  readonly options?: string
+}
+
+export interface HostPlan {
+  readonly text: string
+  /** One of the service's `secrets`. It is not in `text`, because only the cluster knows its name. */
+  readonly login?: SecretPlan
 }
 
 export interface NetworkPlan {

@@ -106,10 +106,12 @@ function serviceSection(service: ServicePlan, resolved: Resolved): string[] {
         value: joinFields([...fields, ...(mount.isReadOnly ? ['readonly'] : [])]),
       }
     }),
-    ...service.secrets.map((secret) => ({
-      name: 'secret',
-      value: `${resolved.secretNameOf(secret)},${secret.options}`,
-    })),
+    ...service.secrets
+      .filter(({ options }) => options !== undefined)
+      .map((secret) => ({
+        name: 'secret',
+        value: `${resolved.secretNameOf(secret)},${secret.options}`,
+      })),
   ]
   const imageName = typeof image === 'string' ? image : resolved.imageOf(image)
   const run = [
@@ -189,7 +191,7 @@ function placementSection(
     ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),
     ...(service.autoRemoves ? ['AutoRemove=true'] : []),
     ...updateLines(service),
-    ...(project.isSpread ? spreadLines(service) : []),
+    ...(project.isSpread ? spreadLines(service, resolved) : []),
   ]
 }
 
@@ -232,7 +234,7 @@ function updateLines({ update }: ServicePlan): string[] {
   ]
 }
 
-function spreadLines(service: ServicePlan): string[] {
+function spreadLines(service: ServicePlan, resolved: Resolved): string[] {
   const { overlayNetworks, servicePorts, spreadLabels, replicasPerMachineMax } = service
   const networkText = ({ name, aliases }: (typeof overlayNetworks)[number]): string =>
     (aliases.length === 0 ? name : `${name}:${aliases.join()}`)
@@ -248,7 +250,10 @@ function spreadLines(service: ServicePlan): string[] {
     // jobs that must not run twice.
     ...(service.restart.policy === 'no' ? [] : ['RestartUnhealthy=true']),
     ...servicePorts.map((port) => `ServicePort=${port}`),
-    ...(service.hosts ?? []).map((host) => `ServiceHost=${host}`),
+    ...(service.hosts ?? []).map(
+      ({ text, login }) =>
+        `ServiceHost=${text}${login ? `,login=${resolved.secretNameOf(login)}` : ''}`,
+    ),
     ...(service.clusterSocket === undefined ? [] : [`ClusterSocket=${service.clusterSocket}`]),
     // As in Swarm, the replicas go to different machines even if one machine is emptier than the others.
     ...[...spreadLabels, ...(service.replicas === 'global' ? [] : [eachMachine])].map(

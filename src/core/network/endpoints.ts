@@ -28,6 +28,10 @@ export interface Claims {
 
 export interface PlacedOverlayUnit extends Claims {
   readonly revision?: string | undefined
+  /** For a container that began before the unit's update: its own file. Called only for a new container. */
+  readonly earlierFileOf?: (
+    containerId: string,
+  ) => Pick<PlacedOverlayUnit, 'settings' | 'revision'> | undefined
   /** The container's host name, unless that is its id. Called only for a new container, because it parses the file. */
   readonly hostname: () => string | undefined
   readonly machine: Pick<MachineRecord, 'id' | 'status' | 'silent' | 'bootId'>
@@ -111,7 +115,10 @@ export function containerRecordsOf(
       endpoints: current.endpoints.filter(isSame),
       backends: current.backends.filter(isSame),
     }
-    const records = known.endpoints.length > 0 ? known : newRecords(placed, address, containerId)
+    const records =
+      known.endpoints.length > 0
+        ? known
+        : newRecords({ ...placed, ...placed.earlierFileOf?.(containerId) }, address, containerId)
     endpoints.push(...records.endpoints.map((each) => withStatus(each, isReady)))
     backends.push(...records.backends.map((each) => withStatus(each, isReady)))
   }

@@ -25,13 +25,17 @@ export const ownerNameOf = ({ project, service }: HostOwner): string => project 
 
 export const routerNameOf = ({ owner, host, path }: RouteId): string => join([owner, host, path])
 
+/** A route with allowed ranges has this second router, for the requests of trusted load balancers. */
+export const forwardedRouterNameOf = (route: RouteId): string => `${routerNameOf(route)}+forwarded`
+
 export const backendNameOf = ({ owner, host, path, service, revision }: BackendId): string =>
   join([owner, host, path, service, revision])
 
 /** Undefined for the proxy's own routers. `name` may end with Traefik's `@file`. */
 export function parseRouterName(name: string): RouteId | undefined {
   const [owner, host, path, ...more] = split(name)
-  return owner && host && path && more.length === 0 ? { owner, host, path } : undefined
+  const isRoute = more.every((each) => each === 'forwarded')
+  return owner && host && path && isRoute ? { owner, host, path } : undefined
 }
 
 /** Undefined for all other services. `name` may end with Traefik's `@file`. */

@@ -1,13 +1,13 @@
 /**
- * Everything that is specific to Traefik: the unit file of the managed proxy, and the file with its routes.
+ * The unit file of the managed proxy, which is Traefik, and the file with its routes.
  * `docs/decisions/network.md` has the reasons for the options.
  */
 import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
-import { backendNameOf, routerNameOf } from './names.ts'
-import { type Route, routesOf } from './routes.ts'
+import { routesOf } from './routes.ts'
+import { type AccessInput, dialTimeout, traefikRoutesOf } from './traefik-routes.ts'
 
 /** Where the proxy finds its routes. Traefik reads JSON as YAML, and ignores the other files of the directory. */
 export const routesFile = { directory: '/etc/jangada', name: 'routes.yaml' } as const
@@ -39,7 +39,7 @@ function aliasHeaderOptions(image: string): readonly string[] {
   )
 }
 
-export function proxyUnitFile({ image, ports, machines }: ProxySettings): string {
+export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySettings): string {
   const words = [
     `--user ${proxyUser}:${proxyUser} --read-only --cap-drop ALL --security-opt no-new-privileges`,
     `--health-cmd "wget -qO- http://${healthAddress}/ping" --health-interval 3s`,
@@ -49,6 +49,11 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     // By default, the redirect also takes the ACME challenges.
     '--entrypoints.http.http.redirections.entrypoint.priority=1',
     '--entrypoints.https.address=:8443',
+    // Traefik would turn `//` into `/`, and `;` in a query into `&`. `refuseAmbiguousPaths` protects the routes instead.
+    '--entrypoints.https.http.sanitizepath=false --entrypoints.https.http.encodequerysemicolons=true',
+    ...(trustedRanges.length > 0
+      ? [`--entrypoints.https.forwardedheaders.trustedips=${trustedRanges.join()}`]
+      : []),
     // The default of 60 s applies to the whole body of a request.
     '--entrypoints.https.transport.respondingtimeouts.readtimeout=24h',
     `--entrypoints.https.transport.lifecycle.gracetimeout=${graceSeconds}s`,
@@ -57,7 +62,7 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
     // The default of 2 s is as long as a container waits before it stops.
     '--providers.providersthrottleduration=100ms',
-    '--serverstransport.forwardingtimeouts.dialtimeout=2s',
+    `--serverstransport.forwardingtimeouts.dialtimeout=${dialTimeout}`,
     '--global.checknewversion=false --log.level=INFO --log.nocolor',
   ]
   return `[Unit]
@@ -87,7 +92,7 @@ interface Certificate {
   readonly keyPem: string
 }
 
-export interface RoutesInput {
+export interface RoutesInput extends AccessInput {
   readonly hosts: readonly HostRecord[]
   /** The containers on `proxyNetwork`, as this machine sees them. */
   readonly endpoints: readonly EndpointRecord[]
@@ -97,28 +102,6 @@ export interface RoutesInput {
   readonly defaultCertificate: Certificate | undefined
   /** The address and plain HTTP port of the node that answers ACME challenges. */
   readonly node: string
-}
-
-/** Traefik answers 503 for a service without servers. */
-const serviceWith = (backends: readonly string[], passHostHeader = true) => ({
-  loadBalancer: {
-    passHostHeader,
-    servers: backends.toSorted().map((each) => ({ url: `http://${each}` })),
-  },
-})
-
-/** Each revision has its own load balancer, so that Traefik counts its requests separately. */
-function servicesOf(route: Route): Record<string, object> {
-  if (route.servers.length === 0) return { [routerNameOf(route)]: serviceWith([]) }
-  const groups = Map.groupBy(route.servers, ({ endpoint: { service, revision = 'none' } }) =>
-    backendNameOf({ ...route, service, revision }),
-  )
-  const backends = [...groups].toSorted(([a], [b]) => (a < b ? -1 : 1))
-  const weighted = { services: backends.map(([name, { length }]) => ({ name, weight: length })) }
-  const services: Record<string, object> = { [routerNameOf(route)]: { weighted } }
-  for (const [name, servers] of backends)
-    services[name] = serviceWith(servers.map(({ endpoint, port }) => `${endpoint.address}:${port}`))
-  return services
 }
 
 /** The content of `routesFile`. */
@@ -133,20 +116,10 @@ export function routesText(input: RoutesInput): string {
       service: 'own_acme',
     },
   }
-  const services: Record<string, object> = { own_acme: serviceWith([input.node], false) }
-  const common = { entryPoints: ['https'], middlewares: ['headers', 'retry'], tls: {} }
-  for (const route of routesOf(input.hosts, input.endpoints)) {
-    const name = routerNameOf(route)
-    routers[name] = { ...common, rule: `Host(\`${route.host}\`)`, service: name }
-    Object.assign(services, servicesOf(route))
-  }
-  const middlewares = {
-    // Traefik 3.7.1 replaces a client's X-Forwarded-For and X-Real-Ip, but passes on its Forwarded.
-    headers: { headers: { customRequestHeaders: { Forwarded: '' } } },
-    // Only while nothing of the request was sent.
-    retry: { retry: { attempts: 4 } },
-  }
-  const http = { routers, services, middlewares }
+  const http = traefikRoutesOf(routesOf(input.hosts, input.endpoints), input)
+  Object.assign(http.routers, routers)
+  const servers = [{ url: `http://${input.node}` }]
+  http.services['own_acme'] = { loadBalancer: { passHostHeader: false, servers } }
   return JSON.stringify({ http, tls: tlsOf(input) }, undefined, 1)
 }
 

@@ -290,6 +290,10 @@ export const hosts = defineRecords<typeof certificateSchemas.hostSchema, [host: 
   'hosts',
   certificateSchemas.hostSchema,
 )
+export const hostClaims = defineRecords<
+  typeof certificateSchemas.hostClaimSchema,
+  [kind: 'name' | 'wildcard']
+>('host-claims', certificateSchemas.hostClaimSchema)
 export const certificates = defineRecords<
   typeof certificateSchemas.certificateSchema,
   [name: string]

@@ -47,6 +47,7 @@ export const restoredKinds: Readonly<
     k.crashes,
     k.events,
     k.hosts,
+    k.hostClaims,
     k.acmeAttempts,
     k.quotaAlarm,
     k.alerts,

@@ -8,6 +8,7 @@ import { parseSyslogServer } from '../../base/logs/syslog.ts'
 import type { ClusterSettingsRecord } from './schemas/cluster.ts'
 import { isReservedPort } from '../../base/network/overlay.ts'
 import type { ProxySettings } from '../../base/network/proxy.ts'
+import { isAddressRange } from '../../base/network/address-range.ts'
 
 /** The values of settings that no operator has set. */
 export const defaults = {
@@ -19,6 +20,7 @@ export const defaults = {
   proxyMachines: 'all',
   proxyPorts: '80,443',
   proxyReplicas: '2',
+  proxyTrustedRanges: 'none',
   /** When many machines are lost, this many of their units start elsewhere each second. */
   replacementsPerSecond: 25,
   /** The same as kubelet's default. The remaining 15 % of a disk leaves space for several large images. */
@@ -126,8 +128,18 @@ export function proxySettingsOf(settings: ClusterSettingsRecord | undefined): Pr
   const { proxyImage, proxyMachines, proxyPorts, proxyReplicas } = { ...defaults, ...settings }
   const [http = 0, https = 0] = proxyPorts.split(',').map(Number)
   const machines = proxyMachines === 'all' ? undefined : proxyMachines
-  return { image: proxyImage, ports: { http, https }, replicas: Number(proxyReplicas), machines }
+  return {
+    image: proxyImage,
+    ports: { http, https },
+    replicas: Number(proxyReplicas),
+    machines,
+    trustedRanges: settings?.proxyTrustedRanges?.split(',') ?? [],
+  }
 }
+
+const rangesCharactersMax = 4000
+const areRanges = (text: string): boolean =>
+  text.length <= rangesCharactersMax && text.split(',').every(isAddressRange)
 
 function areProxyPorts(text: string): boolean {
   const ports = text.split(',').map((each) => wholeNumber(each, { min: 1, max: 65_535 }))
@@ -329,10 +341,10 @@ export const settingsList: readonly Setting[] = [
     name: 'system-image-max-age-days',
     description: 'age of a running system image at which an alert fires',
   }),
-  // These four become part of the proxy's unit file, so their checks must be strict.
+  // These five become part of the proxy's unit file, so their checks must be strict.
   textSetting('proxyImage', /^[a-z\d][\w./:@-]{0,254}$/, {
     name: 'proxy-image',
-    values: 'an image of Traefik 3, with wget',
+    values: 'an image of Traefik 3.7+, with wget',
     description: 'image of the proxy that serves host names',
   }),
   textSetting('proxyMachines', /^(?:all|\w[\w.-]{0,63}=[\w.-]{1,64})$/, {
@@ -349,6 +361,11 @@ export const settingsList: readonly Setting[] = [
     name: 'proxy-replicas',
     values: '1 to 100',
     description: 'number of proxies, if the cluster has that many machines',
+  }),
+  textSetting('proxyTrustedRanges', areRanges, {
+    name: 'proxy-trusted-ranges',
+    values: 'none, or ranges with commas',
+    description: 'addresses of load balancers and CDNs whose X-Forwarded-For the proxy believes',
   }),
   {
     name: 'replacements-per-second',

@@ -110,6 +110,7 @@ export interface AgentOptions
   readonly fetchSecret: UnitSecretsOptions['fetchSecret']
   readonly secretFiles: SecretFiles
   readonly fetchCertificate: ProxyRoutesOptions['fetchCertificate']
+  readonly fetchLogin: ProxyRoutesOptions['fetchLogin']
   /** The file of the managed proxy, which mounts its whole directory. */
   readonly proxyFiles: SecretFiles
   /** This node's port for plain HTTP. */

@@ -23,6 +23,7 @@ import { timeSlicedReader } from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { damagedError } from './manifests.ts'
+import { secretsAndLoginsOf } from '../../core/proxy/logins.ts'
 
 /** A record, or a user's key with its value in base64. */
 export type Saved = object | string
@@ -84,7 +85,7 @@ export async function needsOfProjects(all: SavedRecords, clock: Clock) {
   const add = (needs: ProjectNeeds | undefined, file: UnitFile): void => {
     for (const name of file.needs.volumes ?? []) needs?.volumes.add(name)
     for (const digest of file.blobs) needs?.blobs.add(digest)
-    for (const name of file.secrets) needs?.secrets.add(name)
+    for (const name of secretsAndLoginsOf(file)) needs?.secrets.add(name)
   }
   for await (const [name, file] of filesOf(all, clock)) add(byService.get(serviceOf(name)), file)
   for (const each of recordsOf(all, keyspace.schedules))

@@ -46,6 +46,17 @@ export const certificateHandler = (context: EnrolContext): Handler =>
 export const askForCertificate = (forwarder: Forwarder, name: string): Promise<ServedCertificate> =>
   forwarder.callMembers(openCall, name, secretCallOptions)
 
+/** Rejects with JGD_FORBIDDEN. Local reads are up to date afterwards. */
+export async function requireProxyOn(
+  store: EnrolContext['store'],
+  machineId: string,
+): Promise<void> {
+  const proxies = { under: [machineId], prefix: proxyPrefix }
+  const placed = await listRecords(store, placements, 'linearizable', proxies)
+  if (!placed.some(({ value }) => isProxyUnit(value.unit) && grantsAccess(value)))
+    throw new JangadaError('JGD_FORBIDDEN', 'no proxy is placed on this machine')
+}
+
 /**
  * Decrypts a certificate's key for `machineId`, which the caller has verified. Rejects with JGD_NOT_LEADER when this
  * machine does not hold the CA's key, with JGD_FORBIDDEN, and with JGD_NOT_FOUND.
@@ -56,10 +67,7 @@ async function openCertificate(
   name: string,
 ): Promise<ServedCertificate> {
   await clusterKeys.requireCa()
-  const proxies = { under: [machineId], prefix: proxyPrefix }
-  const placed = await listRecords(store, placements, 'linearizable', proxies)
-  if (!placed.some(({ value }) => isProxyUnit(value.unit) && grantsAccess(value)))
-    throw new JangadaError('JGD_FORBIDDEN', 'no proxy is placed on this machine')
+  await requireProxyOn(store, machineId)
   const found =
     name === defaultCertificateName
       ? await readLocalRecord(store, defaultCertificate, 'proxy')

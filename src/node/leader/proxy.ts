@@ -2,34 +2,88 @@
  * Keeps the records of host names in line with the unit files, and deploys the managed proxy while there are any. The
  * proxy is the one service of a project, so the rollout controller does the rest.
  */
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
+import type { ServiceHost } from '../../base/network/overlay.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { isOwnedBy, proxyNetwork, proxyProject, proxyService } from '../../base/network/proxy.ts'
 import { nameInProject } from '../../base/units/projects.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { proxyUnitFile } from '../../core/proxy/traefik.ts'
 import { hosts, networkMembers } from '../../core/records/keyspace.ts'
-import type { HostRecord } from '../../core/records/schemas/certificate.ts'
+import type { HostRecord, HostRoute } from '../../core/records/schemas/certificate.ts'
 import { proxySettingsOf } from '../../core/records/settings.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../cluster-state/cluster-model.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type Decision, unchanged } from '../cluster-state/record-access.ts'
-import { hostsMax } from '../workloads/hosts.ts'
+import { guardNewHosts, hostsMax } from '../workloads/hosts.ts'
 import { restorePermissions } from '../workloads/permissions.ts'
 import { decideDeployment, decideProjectRequest } from '../workloads/projects/deployment.ts'
 import { parseServiceFiles } from '../workloads/projects/service-files.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 import { WantedHosts } from './overlay/wanted-hosts.ts'
 import { Runner } from './runner.ts'
+import {
+  claimOf,
+  deploymentsPerRecordMax,
+  findRival,
+  hasRoomForRoutes,
+  routesIn,
+  withRoutes,
+} from '../../core/proxy/host-records.ts'
+import { loginsOf } from '../../core/proxy/logins.ts'
 
 const writesMax = 100
-/** The pause before the next look at a host name that only an old container still has. */
+const writeBytesMax = 262_144
+/** The pause before the next look at a route that only an old container still has. */
 const releaseRetryMs = 1000
 const permissions = {
   ...restorePermissions({ isPrivileged: true, mayUseHostUnits: false }),
   mayDeployProxy: true,
 } as const
+
+type Write = Exclude<Operation, { kind: 'range' }>
+
+const putOf = (record: HostRecord): Write => ({
+  kind: 'put',
+  key: hosts.key(record.host),
+  value: hosts.encode(record),
+})
+
+function recordOfFirstOwner(claims: readonly HostRecord[]): HostRecord | [] {
+  const [first] = claims
+  if (first === undefined) return []
+  const record = withRoutes(
+    first,
+    claims.filter((each) => isOwnedBy(first, each)).flatMap(routesIn),
+  )
+  return hasRoomForRoutes(record, deploymentsPerRecordMax) ? record : []
+}
+
+function firstBatchOf(writes: readonly Write[]): readonly Write[] {
+  let bytes = 0
+  return writes.slice(0, writesMax).filter((write) => {
+    bytes += write.kind === 'put' ? write.value.length : 0
+    return bytes <= writeBytesMax
+  })
+}
+
+/** Reads the routes that the containers of a service have for a host name. It lists each service only once. */
+function servedReader(store: ControllerContext['store']) {
+  const known = new Map<string, readonly ServiceHost[]>()
+  const list = async (service: string) => {
+    const under = [proxyNetwork, service]
+    const members = await listRecords(store, networkMembers, 'local', { under })
+    return members.flatMap(({ value }) => (value.kind === 'endpoint' ? (value.hosts ?? []) : []))
+  }
+  return async (service: string, host: string): Promise<readonly HostRoute[]> => {
+    const lines = known.get(service) ?? (await list(service))
+    known.set(service, lines)
+    return lines.flatMap((line) => (line.host === host ? routesIn(claimOf({ service }, line)) : []))
+  }
+}
 
 export class ProxyController {
   readonly #context: ControllerContext
@@ -58,6 +112,8 @@ export class ProxyController {
   #concerns(...[view, key]: Parameters<ModelListener>): boolean {
     const model = this.#model
     if (view === model.hosts) return true
+    if (view === model.secrets)
+      return model.hosts.values.some((each) => loginsOf(each.routes).length > 0)
     if (view === model.settings || view === model.machines) return model.hosts.items.size > 0
     if (![model.revisions, model.units, model.services, model.statuses].includes(view as never))
       return false
@@ -73,40 +129,61 @@ export class ProxyController {
     const stored = new Map(this.#model.hosts.items)
     const wanted = await slices.runToEnd(this.#wanted.list())
     if (this.#model.revision === undefined || this.#leaderTerm.signal.aborted) return
-    const writes = await this.#decideHosts(
-      [...stored.values()].map(({ value }) => value),
-      wanted,
-    )
-    const compare = writes.map(({ key }) => unchanged(key, stored.get(key)))
-    await this.#commit(writes.length > 0 ? { compare, then: writes } : await this.#decideProxy())
-  }
-
-  /** Also adds the names that no request has claimed, such as those of instances that a controller has changed. */
-  async #decideHosts(stored: readonly HostRecord[], wanted: readonly HostRecord[]) {
     const claims = Map.groupBy(wanted, ({ host }) => host)
-    const writes: Exclude<Operation, { kind: 'range' }>[] = []
-    const put = (record: HostRecord): number =>
-      writes.push({ kind: 'put', key: hosts.key(record.host), value: hosts.encode(record) })
-    for (const record of stored) {
-      const own = claims.get(record.host)?.filter((each) => isOwnedBy(record, each)) ?? []
-      claims.delete(record.host)
-      if (own.some((each) => sameJson(each, record))) continue
-      if (own[0] !== undefined) put(own[0])
-      else if (await this.#isServed(record)) this.#runner.wakeAfter(releaseRetryMs)
-      else writes.push({ kind: 'delete', key: hosts.key(record.host) })
+    const changes: Write[] = []
+    const readServed = servedReader(this.#context.store)
+    for (const { key, value } of stored.values()) {
+      const record = await this.#updated(value, claims.get(value.host) ?? [], readServed)
+      claims.delete(value.host)
+      if (record === undefined) changes.push({ kind: 'delete', key })
+      else if (!sameJson(record, value)) changes.push(putOf(record))
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
-    for (const [first] of claims.values().take(Math.max(0, hostsMax - stored.length)))
-      if (first !== undefined) put(first)
-    return writes.slice(0, writesMax)
+    const unclaimed = stored.size < hostsMax ? [...claims.values()].flatMap(recordOfFirstOwner) : []
+    const guards = await guardNewHosts(this.#context, unclaimed)
+    const writes = firstBatchOf([...changes, ...(await this.#freeAmong(unclaimed)).map(putOf)])
+    if (writes.length === 0) return this.#commit(await this.#decideProxy())
+    const compare = writes.map(({ key }) => unchanged(key, stored.get(key)))
+    await this.#commit({
+      compare: [...compare, ...guards.compare],
+      then: [...writes, ...guards.then],
+    })
   }
 
-  /** An old container keeps its host names until it stops, even if its update never ends. */
-  async #isServed({ host, service }: HostRecord): Promise<boolean> {
-    const under = [proxyNetwork, service]
-    const members = await listRecords(this.#context.store, networkMembers, 'local', { under })
-    return members.some(
-      ({ value }) => value.kind === 'endpoint' && value.hosts?.some((each) => each.host === host),
+  /** No request has claimed these names. For example, they are those of instances that a controller has changed. */
+  async #freeAmong(unclaimed: readonly HostRecord[]): Promise<readonly HostRecord[]> {
+    if (unclaimed.length === 0) return []
+    const stored = await listRecords(this.#context.store, hosts, 'local')
+    const all = stored.map(({ value }) => value)
+    const countMax = Math.min(hostsMax, stored.length + writesMax)
+    for (const claim of unclaimed)
+      if (all.length < countMax && findRival(claim, all) === undefined) all.push(claim)
+    return all.slice(stored.length)
+  }
+
+  /** Undefined if the name is free again. An old container keeps its routes until it stops, even if its update never ends. */
+  async #updated(
+    { loginsVersion: _version, ...stored }: HostRecord,
+    claims: readonly HostRecord[],
+    readServed: ReturnType<typeof servedReader>,
+  ): Promise<HostRecord | undefined> {
+    const routes = claims.filter((each) => isOwnedBy(stored, each)).flatMap(routesIn)
+    for (const route of routesIn(stored)) {
+      const isSame = (other: HostRoute): boolean => sameJson(other, route)
+      if (routes.some(isSame) || !(await readServed(route.service, stored.host)).some(isSame))
+        continue
+      routes.push(route)
+      this.#runner.wakeAfter(releaseRetryMs)
+    }
+    if (routes.length === 0) return undefined
+    const wanted = withRoutes(stored, routes)
+    // The proxies still learn the other routes from their containers.
+    const record = hasRoomForRoutes(wanted, deploymentsPerRecordMax) ? wanted : stored
+    const versions = loginsOf(record.routes).map(
+      (name) => this.#model.secrets.get(name)?.modRevision ?? 0,
     )
+    if (versions.length === 0) return record
+    return { ...record, loginsVersion: toHex(sha1(utf8(versions.join()))) }
   }
 
   async #decideProxy(): Promise<Decision<unknown> | undefined> {

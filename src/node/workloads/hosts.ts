@@ -7,11 +7,11 @@ import { type PortRange, rangeOfPort, shadowingPorts } from '../../base/network/
 import { type HostOwner, isOwnedBy, isProxyUnit } from '../../base/network/proxy.ts'
 import { nameInProject } from '../../base/units/projects.ts'
 import { serviceOf } from '../../base/units/services.ts'
-import { clusterSettings, hosts, services } from '../../core/records/keyspace.ts'
+import { clusterSettings, hostClaims, hosts, services } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { HostRecord } from '../../core/records/schemas/certificate.ts'
 import { proxySettingsOf } from '../../core/records/settings.ts'
-import type { Compare, Transaction } from '../../core/store/types.ts'
+import type { Compare, Operation, Transaction } from '../../core/store/types.ts'
 import { readClusterWithFiles } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
@@ -27,6 +27,15 @@ import type { Permissions } from './permissions.ts'
 import { readOtherProjects } from './projects/deployed-files.ts'
 import { hostPortsOf } from '../../core/units/limits/uses.ts'
 import type { UnitSpec } from '../../core/units/types.ts'
+import {
+  claimOf,
+  deploymentsPerRecordMax,
+  findRival,
+  hasRoomForRoutes,
+  isWildcardClaim,
+  routesIn,
+  withRoutes,
+} from '../../core/proxy/host-records.ts'
 
 /** Each proxy reads all routes and certificates again after any change. */
 export const hostsMax = 1000
@@ -79,20 +88,19 @@ export async function claimHosts(
   files: readonly NewFile[],
 ): Promise<HostClaims> {
   const { store } = context
-  const wanted = new Map<string, HostRecord>()
-  for (const { file, isUnprivileged: _, ...owner } of files)
-    for (const { host } of overlayOf(file)?.hosts ?? []) wanted.set(host, { v: 1, host, ...owner })
+  const wanted = recordsOf(files)
   const compare: Compare[] = []
+  const then: Operation[] = []
   const added: HostRecord[] = []
-  for (const [host, record] of wanted) {
-    const found = await readLocalRecord(store, hosts, host)
+  for (const record of wanted) {
+    const found = await readLocalRecord(store, hosts, record.host)
     if (found === undefined) added.push(record)
-    else if (!isOwnedBy(found.value, record)) {
-      const reason = `${describeOwner(permissions, found.value)} already has the host name ${host}`
-      throw conflictError(record, reason, 'choose another name, or first remove it there')
-    }
-    compare.push(unchanged(hosts.key(host), found))
+    else requireNoRival(permissions, record, [found.value])
+    compare.push(unchanged(hosts.key(record.host), found))
+    // An existing record is written again, so that the leader does not release it at the same time.
+    then.push(hosts.put(addRoutes(found?.value ?? record, record), record.host))
   }
+  const guards = await guardNewHosts(context, added)
   const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
   const portOf = ({ file, isUnprivileged }: NewFile): number | undefined => {
     const ports = hostPortsOf(file)
@@ -101,7 +109,9 @@ export async function claimHosts(
   }
   const publisher = files.find((each) => !isProxyUnit(each.service) && portOf(each))
   const all = (publisher ?? added[0]) ? await listRecords(store, hosts, 'local') : []
-  if (publisher && (wanted.size > 0 || all.some(({ value }) => !isOwnedBy(value, publisher)))) {
+  const others = all.map(({ value }) => value)
+  for (const record of added) requireNoRival(permissions, record, others)
+  if (publisher && (wanted.length > 0 || all.some(({ value }) => !isOwnedBy(value, publisher)))) {
     const reason = `the cluster's proxy needs port ${portOf(publisher)} for host names`
     const hint = `use x-hosts or ServiceHost= in place of the port, choose another port, or ${otherPortsHint}`
     throw conflictError(publisher, reason, hint)
@@ -109,8 +119,53 @@ export async function claimHosts(
   if (all.length + added.length > hostsMax)
     throw new JangadaError('JGD_TOO_MANY', `a cluster can have at most ${hostsMax} host names`)
   if (added[0]) await requireProxyPortsFree(context, permissions, settings, added[0])
-  // An existing record is written again, so that the leader does not release it at the same time.
-  return { compare, then: [...wanted].map(([host, record]) => hosts.put(record, host)) }
+  return { compare: [...compare, ...guards.compare], then: [...then, ...guards.then] }
+}
+
+function recordsOf(files: readonly NewFile[]): readonly HostRecord[] {
+  const claims = files.flatMap((each) =>
+    (overlayOf(each.file)?.hosts ?? []).map((line) => claimOf(each, line)),
+  )
+  return [...Map.groupBy(claims, ({ host }) => host).values()].flatMap((same) =>
+    same[0] ? withRoutes(same[0], same.flatMap(routesIn)) : [],
+  )
+}
+
+/** The earlier routes stay, until the leader has seen their last container go. */
+function addRoutes(stored: HostRecord, claim: HostRecord): HostRecord {
+  const record = withRoutes(stored, [...routesIn(stored), ...routesIn(claim)])
+  if (hasRoomForRoutes(claim, 1) && hasRoomForRoutes(record, deploymentsPerRecordMax)) return record
+  throw new JangadaError('JGD_TOO_MANY', `the host name ${claim.host} has too many routes`, {
+    hint: 'use fewer paths and ranges, or a proxy of your own: jangada docs host-names',
+  })
+}
+
+function requireNoRival(caller: Caller, claim: HostRecord, all: readonly HostRecord[]): void {
+  const rival = findRival(claim, all)
+  if (rival === undefined) return
+  // A wildcard must not show a limited token the names of others.
+  const isHidden = caller.limits !== undefined && isWildcardClaim(claim) && !isWildcardClaim(rival)
+  const what = isHidden ? `a host name under ${claim.host}` : `the host name ${rival.host}`
+  const reason = `${describeOwner(caller, rival)} already has ${what}`
+  throw conflictError(claim, reason, 'choose another name, or first remove it there')
+}
+
+/**
+ * A transaction cannot compare a range of keys. With these guards, it adds a name only if no wildcard was added
+ * meanwhile, and the reverse. Call this before you list the records for `findRival`.
+ */
+export async function guardNewHosts(
+  { store }: Pick<StoreContext, 'store'>,
+  added: readonly HostRecord[],
+): Promise<HostClaims> {
+  const compare: Compare[] = []
+  const then: Operation[] = []
+  for (const isWildcard of new Set(added.map(isWildcardClaim))) {
+    const other = isWildcard ? 'name' : 'wildcard'
+    compare.push(unchanged(hostClaims.key(other), await readLocalRecord(store, hostClaims, other)))
+    then.push(hostClaims.put({ v: 1 }, isWildcard ? 'wildcard' : 'name'))
+  }
+  return { compare, then }
 }
 
 /**

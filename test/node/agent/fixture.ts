@@ -165,6 +165,7 @@ export class AgentFixture {
       fetchSecret: (request) => this.fetchSecret(request),
       secretFiles: this.secretFiles,
       proxyFiles: new SimulatedSecretFiles(),
+      fetchLogin: () => Promise.reject(new Error('no voter')),
       fetchCertificate: () => Promise.reject(new Error('no voter')),
       plainPort: 7380,
       resultDirectories: this.engine.resultDirectories,

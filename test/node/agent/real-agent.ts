@@ -83,6 +83,7 @@ export const realAgent = (
       mayStart: async () => true,
     },
     proxyFiles: directorySecretFiles('/run/jangada/proxy-routes', `/proc/${initPid}/root`),
+    fetchLogin: () => Promise.reject(new Error('no voter')),
     fetchCertificate: () => Promise.reject(new Error('no voter')),
     plainPort: 7380,
     secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),

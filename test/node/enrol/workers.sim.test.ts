@@ -260,6 +260,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'job.mayStart',
     'job.needsReport',
     'job.report',
+    'login.open',
     'logs.keep',
     'metrics.report',
     'own-image.describe',

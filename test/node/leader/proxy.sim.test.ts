@@ -18,6 +18,7 @@ import { callApi } from '../../support/call-api.ts'
 import { testEnvironment } from '../../tools/cli/fixture.ts'
 import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
 import { serversIn } from '../../support/routes-file.ts'
+import { ana, ben } from '../../support/site-routes.ts'
 
 t.setTimeout(300_000)
 
@@ -321,4 +322,78 @@ t.test('the only proxy moves when its machine dies', async (t) => {
     )
   }
   t.ok(await until(isServed))
+})
+
+t.test('a wildcard and a name under it have one owner, even if two requests race', async (t) => {
+  const { cluster } = await start(t)
+  for (const [round, names] of [
+    ['*.a.test', 'x.a.test'],
+    ['x.b.test', '*.b.test'],
+  ].entries()) {
+    const machine = cluster.machines[0]!
+    const racing = names.map((name, at) =>
+      callApi(machine.process!.server!.api, {
+        method: 'PUT',
+        url: `/v1/units/racer${round}${at}.service`,
+        client: cluster.rootOn(machine),
+        body: { file: unitFile(`OverlayNetwork=a\nServiceHost=${name}:80`), desired: 'inactive' },
+      }),
+    )
+    const responses = await cluster.time.runUntilSettled(Promise.all(racing), timeoutMs)
+    t.same(
+      responses.map(({ status }) => status).toSorted((a, b) => a - b),
+      [201, 409],
+    )
+  }
+})
+
+t.test('a container whose file has a login is never served without it', async (t) => {
+  const { cluster, cli, up, proxies, until, untilServed, check } = await start(t, {
+    machines: 3,
+    workers: 2,
+  })
+  const guarded = { ...web([]), 'x-hosts': [{ host: 'shop.test', port: 9000, login: 'staff' }] }
+  const store = (value: string, more = {}) =>
+    request(cluster, 'PUT', '/v1/secrets/staff', { value, ...more })
+  const allHave = (text: string) =>
+    until(() => proxies().every((each) => fileOn(each)?.includes(text)))
+  const files = new Set<string>()
+  await up('shop', { web: web(['shop.test:8000']) })
+  await untilServed('shop.test', 2)
+  check(() => {
+    for (const each of cluster.machines) files.add(fileOn(each) ?? '')
+  })
+  t.has(await up('shop', { web: guarded }, { secrets: { staff: { external: true } } }), { code: 0 })
+  t.ok(await untilServed('shop.test', 0), 'the secret is missing')
+  for (const user of [ana, ben]) {
+    await store(user)
+    t.ok(await allHave(user))
+  }
+  t.match((await cli('secret rm staff')).text, /uses the secret staff/)
+  await store('no users')
+  t.ok(await untilServed('shop.test', 0))
+  await store(ana)
+  await allHave(ana)
+  for (const machine of cluster.machines) {
+    const ask = (host: string) =>
+      cluster.time.runUntilSettled(
+        machine.process!.core!.fetchLogin({ host, name: 'staff' }).then(Boolean, () => false),
+        timeoutMs,
+      )
+    t.same([await ask('shop.test'), await ask('other.test')], [proxies().includes(machine), false])
+  }
+  await store(ana, { allowed: ['project/blog'] })
+  t.ok(await untilServed('shop.test', 0), 'the project may no longer use the secret')
+
+  const secrets = { staff: { content: ben.replaceAll('$', '$$$$') } }
+  t.has(await up('shop', { web: guarded }, { secrets }), { code: 0 })
+  t.ok(await allHave(ben))
+  t.has(await up('shop', { web: web(['shop.test:8000']) }), { code: 0 })
+  t.ok(await until(() => proxies().every((each) => !fileOn(each)?.includes('basicAuth'))))
+  t.has(await cli('compose rollback'), { code: 0 })
+  t.ok(await allHave(ben), 'the secret was kept for a rollback')
+  t.same(
+    [...files].filter((each) => each.includes(':9000') && !each.includes('basicAuth')),
+    [],
+  )
 })

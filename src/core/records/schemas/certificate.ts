@@ -7,12 +7,31 @@ export const pemMax = 32_768
 
 const sealed = Type.String({ maxLength: pemMax })
 
-/** `/jangada/hosts/HOST`: a host name that a service has claimed. It is in lower case, and is no wildcard. */
+/** The part of a `ServiceHost` that applies even without a container. */
+export const routeFields = {
+  path: Type.Optional(text),
+  stripsPath: Type.Optional(Type.Literal(true)),
+  redirect: Type.Optional(text),
+  login: Type.Optional(text),
+  forwardAuth: Type.Optional(text),
+  allow: Type.Optional(Type.Array(text)),
+}
+const hostRouteSchema = Type.Object({ service: text, ...routeFields })
+export type HostRoute = Type.Static<typeof hostRouteSchema>
+
+/** `/jangada/host-claims/KIND`: written with each new name or wildcard. Only its revision matters. */
+export const hostClaimSchema = Type.Object({ v: version })
+
+/** `/jangada/hosts/HOST`: a host name or wildcard that a service has claimed. It is in lower case. */
 export const hostSchema = Type.Object({
   v: version,
   host: text,
   service: text,
   project: Type.Optional(text),
+  /** Those of all files that the owner runs or waits for. The default is the whole name for `service`. */
+  routes: Type.Optional(Type.Array(hostRouteSchema)),
+  /** Changes with the secrets of the routes' logins, which a worker may not watch. */
+  loginsVersion: Type.Optional(text),
 })
 export type HostRecord = Type.Static<typeof hostSchema>
 

@@ -67,6 +67,7 @@ export const clusterSettingsSchema = Type.Object({
   acmeRoot: Type.Optional(Type.String({ maxLength: settingValueMax })),
   /** The managed proxy. `proxySettingsOf` reads these, and has their defaults. */
   proxyImage: Type.Optional(text),
+  proxyTrustedRanges: Type.Optional(text),
   proxyMachines: Type.Optional(text),
   proxyPorts: Type.Optional(text),
   proxyReplicas: Type.Optional(text),

@@ -3,6 +3,7 @@ import * as Type from 'typebox'
 import { exposedPortsMax } from '../../../base/protocols/docker-api.ts'
 import { publicKeyPattern } from '../../../base/network/overlay.ts'
 import { count, hexId, ipv4Address, text, timeMs, version } from '../fields.ts'
+import { routeFields } from './certificate.ts'
 
 /** The first 12 digits of a container's id, which Docker uses as its default host name. */
 const shortId = Type.String({ pattern: '^[0-9a-f]{12}$' })
@@ -82,7 +83,17 @@ const endpointSchema = Type.Object({
   ...targetFields,
   ...memberFields,
   /** Only on the proxy's network: the `ServiceHost=` of the container's own file. */
-  hosts: Type.Optional(Type.Array(Type.Object({ host: text, port }))),
+  hosts: Type.Optional(
+    Type.Array(
+      Type.Object({
+        host: text,
+        ...routeFields,
+        port: Type.Optional(port),
+        protocol: Type.Optional(Type.Enum(['https', 'grpc'])),
+        isSticky: Type.Optional(Type.Literal(true)),
+      }),
+    ),
+  ),
   /** Only on the proxy's network: the id of the container's revision. An instance of a job has none. */
   revision: Type.Optional(text),
 })

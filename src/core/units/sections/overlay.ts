@@ -11,19 +11,19 @@ import {
   type OverlayNetwork,
   type OverlaySettings,
   portKey,
-  type ServiceHost,
   type ServicePort,
 } from '../../../base/network/overlay.ts'
 import { isProxyUnit, proxyNetwork } from '../../../base/network/proxy.ts'
 import { isOnAllAddresses, type Needs } from '../../../base/units/resources.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
-import { splitOnce, parseInteger, parsePublish } from '../docker-values.ts'
+import { splitOnce, parsePublish } from '../docker-values.ts'
 import { readSwitch } from './group.ts'
 import { isNetworkName } from '../docker/network-create.ts'
 import { valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
 import type { LocatedOption, ParsedUnitName } from '../types.ts'
 import { keyFault, valueFault } from '../syntax/faults.ts'
+import { findRoutesProblem, parseServiceHost } from './service-host.ts'
 
 export const overlayKeys: readonly string[] = [
   'OverlayNetwork',
@@ -38,7 +38,6 @@ export const overlayKeys: readonly string[] = [
 /** Limited because machines keep a copy of the names and ports of other machines' containers. */
 const namesMax = 256
 export const servicePortsMax = 256
-const hostsMax = 100
 /** Each instance has records of its own for these networks, even if it does not run. */
 const instanceNetworksMax = 4
 
@@ -80,9 +79,9 @@ export function readOverlay(
     report(portLine, keyFault('ServicePort', 'each port can be published only once on an address'))
   if (networks.some((each) => each.name === proxyNetwork) && !isProxyUnit(name.name))
     report(networkLine ?? 0, `the network ${proxyNetwork} is reserved for the cluster's proxy`)
-  const hosts = read('ServiceHost', parseServiceHost)
-  if (hosts.length > hostsMax || new Set(hosts.map(({ host }) => host)).size < hosts.length)
-    report(lineOf('ServiceHost') ?? 0, `a unit can have ${hostsMax} host names, and each only once`)
+  const hosts = read('ServiceHost', (value) => parseServiceHost(value.split(',')))
+  const routesProblem = findRoutesProblem(name.name, hosts)
+  if (routesProblem !== undefined) report(lineOf('ServiceHost') ?? 0, routesProblem)
   const isInternal = readSwitch(options, 'OverlayInternal', report)
   const hasVirtualAddress = read('EndpointMode', parseEndpointMode).at(-1) === 'vip'
   const uses = {
@@ -102,21 +101,6 @@ export function readOverlay(
     ...(isInternal && { isInternal }),
     ...(hasVirtualAddress && { hasVirtualAddress }),
   }
-}
-
-/** Reads `NAME:PORT`. Otherwise returns the reason. The strict syntax also keeps the proxy's rules free of injections. */
-export function parseServiceHost(value: string): readonly ServiceHost[] | string {
-  const [host, portText] = splitOnce(value.toLowerCase(), ':')
-  const isLabel = (label: string): boolean => /^(?!-)[a-z\d-]{1,63}(?<!-)$/.test(label)
-  if (value.includes('/')) return 'expected NAME:PORT, without "https://" and without a path'
-  if (host.includes('*')) return 'a wildcard is not supported. List each name'
-  if (/(?:^|\.)\d+$/.test(host)) return 'expected a host name, not an address or a port'
-  if (host.endsWith('.')) return 'leave out the dot at the end of the name'
-  if (host.length > 253 || !host.split('.').every(isLabel))
-    return 'a host name has only letters, digits, "-" and ".". Write other letters as Punycode (xn--…)'
-  const port = parseInteger(portText ?? '', 1, 65_535)
-  if (port !== undefined) return [{ host, port }]
-  return `add the port on which the container serves plain HTTP, as in ${host}:8000`
 }
 
 const parseEndpointMode = (value: string): readonly string[] | string =>

@@ -10,7 +10,7 @@ import { isProxyUnit, proxyNetwork, proxyService } from '../../../base/network/p
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { overlayAddressOf, subnetsContaining } from '../../../core/network/subnets.ts'
 import { proxyUser, routesFile, routesText } from '../../../core/proxy/traefik.ts'
-import { hosts } from '../../../core/records/keyspace.ts'
+import { clusterSettings, hosts } from '../../../core/records/keyspace.ts'
 import { pollUntil, sleep } from '../../../ports/clock.ts'
 import type { SecretFiles } from '../../../ports/files/secret-files.ts'
 import {
@@ -21,12 +21,15 @@ import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { applyEveryMs, type LocalNetworks } from './local-networks.ts'
+import { ProxyLogins, type ProxyLoginsOptions } from '../../secrets/proxy-logins.ts'
+import { proxySettingsOf } from '../../../core/records/settings.ts'
 
 /** How long a start waits for the first file, before it fails and says why. */
 const firstFileMsMax = 5000
 const retryMs = 1000
 
 export interface ProxyRoutesOptions extends Omit<ProxyCertificatesOptions, 'onChange'> {
+  readonly fetchLogin: ProxyLoginsOptions['fetchLogin']
   readonly proxyFiles: SecretFiles
   readonly plainPort: number
   readonly localNetworks: Pick<LocalNetworks, 'watch' | 'appliedEndpointsOf' | 'clients'>
@@ -98,10 +101,13 @@ export class ProxyRoutes {
     const [subnet] = subnetsContaining(own ? [own.address] : [])
     const certificates = inputs?.certificates.current
     if (inputs?.hosts.revision === undefined || !certificates || !endpoints || !subnet) return
+    if (!inputs.logins.isRead || inputs.settings.revision === undefined) return
     const node = `${overlayAddressOf(subnet)}:${plainPort}`
     const text = routesText({
       hosts: inputs.hosts.values,
       endpoints,
+      usersOf: inputs.logins.usersOf,
+      trustedRanges: proxySettingsOf(inputs.settings.get('cluster')?.value).trustedRanges,
       certificates,
       defaultCertificate: inputs.certificates.default,
       node,
@@ -117,11 +123,18 @@ export class ProxyRoutes {
 function followInputs(options: ProxyRoutesOptions, onChange: () => void) {
   const stop = new AbortController()
   const signal = AbortSignal.any([stop.signal, options.signal])
-  const copy = new RecordView(hosts, onChange)
+  const logins = new ProxyLogins({ ...options, signal, onChange })
+  const copy = new RecordView(hosts, (): void => {
+    logins.setHosts(copy.values)
+    onChange()
+  })
+  const settings = new RecordView(clusterSettings, onChange)
   // A local read could be older than the file that the proxy already has.
-  void follow({ ...options, range: hosts.range, copy, signal, consistency: 'linearizable' })
+  const common = { ...options, signal, consistency: 'linearizable' } as const
+  void follow({ ...common, range: hosts.range, copy })
+  void follow({ ...common, range: clusterSettings.range, copy: settings })
   options.localNetworks.watch([proxyNetwork], onChange, signal)
   const certificates = new ProxyCertificates({ ...options, signal, onChange })
   certificates.start()
-  return { stop, hosts: copy, certificates }
+  return { stop, hosts: copy, certificates, logins, settings }
 }

@@ -56,7 +56,7 @@ export interface UnitAddressesOptions
       MachineOverlayOptions,
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
-    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
+    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
   readonly networks: Networks

@@ -18,6 +18,7 @@ import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 import { withAllFiles } from '../../cluster-state/units.ts'
+import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
 
 /**
  * The length of the largest secret in base64, which encodes three bytes as four characters. A longer text is refused
@@ -192,7 +193,7 @@ async function readSecretConsumers(
   const unitsOf = consumersBySecret(
     (await withAllFiles(timeSlicedReader(context), units.values())).map((unit) => [
       unit.name,
-      unitFileOf(unit).secrets,
+      secretsAndLoginsOf(unitFileOf(unit)),
     ]),
   )
   const keptFor = consumersBySecret([

@@ -19,9 +19,9 @@ export async function readHosts(
   const { ports } = proxySettingsOf(records.settings)
   return new Map(
     [...files].map(([service, file]) => {
-      const hosts = namesOf(file).flatMap((host) => {
+      const hosts = (file.overlay?.hosts ?? []).flatMap(({ host, path = '' }) => {
         const certificate = states.get(host)
-        return certificate ? { url: urlOfHost(host, ports), certificate } : []
+        return certificate ? { url: urlOfHost(host, ports) + path, certificate } : []
       })
       return [service, hosts.length > 0 ? { hosts } : {}]
     }),

@@ -161,7 +161,9 @@ export function addressesOf(
     port: portKey(each),
     ip: each.hostAddress?.includes('/') === false ? each.hostAddress : '',
   }))
-  const urls = overlay?.hosts?.map(({ host }) => urlOfHost(host, proxySettingsOf(settings).ports))
+  const urls = overlay?.hosts?.map(
+    ({ host, path = '' }) => urlOfHost(host, proxySettingsOf(settings).ports) + path,
+  )
   const ports = [...servicePorts, ...needs.ports.slice(0, addressesMax)]
     .slice(0, addressesMax)
     .map(({ ip, port }) => {

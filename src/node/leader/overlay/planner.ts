@@ -37,7 +37,7 @@ import { lastPartOf } from '../../cluster-state/follow.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { describeContainer, describeService, hostnameOf } from './descriptions.ts'
 import { type OverlayRecords, type OverlayWrites, placementOf } from './overlay-records.ts'
-import { claimsOf, UnitClaims } from './unit-claims.ts'
+import { claimsOf, earlierFileOf, UnitClaims } from './unit-claims.ts'
 
 class Changes {
   readonly units = new Set<string>()
@@ -302,6 +302,7 @@ export class OverlayPlanner {
     const placed = {
       ...claimsOf(model, unit),
       revision: unit.revision,
+      earlierFileOf: (containerId: string) => earlierFileOf(model, unit, id, containerId),
       machine,
       subnet: this.#subnets.get(id),
       state: model.states.get(id, name)?.value,

@@ -4,7 +4,7 @@ import { serviceOf } from '../../../base/units/services.ts'
 import type { Claims } from '../../../core/network/endpoints.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { containerUnitOf, unitFileOf } from '../../cluster-state/unit-files.ts'
 import { ServiceUnits } from './service-units.ts'
 
 export function claimsOf({ services }: ClusterModel, unit: UnitRecord): Claims {
@@ -17,6 +17,24 @@ export function claimsOf({ services }: ClusterModel, unit: UnitRecord): Claims {
     settings,
     forwardedPorts,
   }
+}
+
+/** The leader may first hear of a container after its unit has got a new file, whose routes may lack a login. */
+export function earlierFileOf(
+  { states, revisions }: ClusterModel,
+  unit: UnitRecord,
+  machine: string,
+  containerId: string,
+) {
+  const state = states.get(machine, unit.name)?.value
+  const isEarlier = state?.oldRun?.containerId.startsWith(containerId)
+    ? state.oldRun.hash !== unit.hash
+    : state?.hash !== unit.hash
+  const revision = unit.turn?.from
+  if (!isEarlier || revision === undefined) return undefined
+  const file = revisions.get(serviceOf(unit.name), revision)?.value.file
+  const settings = file === undefined ? undefined : containerUnitOf(unit.name, file)?.overlay
+  return settings && { settings, revision }
 }
 
 function projectOf(services: ClusterModel['services'], service: string): string | undefined {

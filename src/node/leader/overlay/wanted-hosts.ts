@@ -4,6 +4,8 @@ import { serviceOf } from '../../../base/units/services.ts'
 import type { HostRecord } from '../../../core/records/schemas/certificate.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { claimOf } from '../../../core/proxy/host-records.ts'
+import type { ServiceHost } from '../../../base/network/overlay.ts'
 
 export class WantedHosts {
   readonly #model: ClusterModel
@@ -11,7 +13,7 @@ export class WantedHosts {
   readonly #services = new Set<string>()
   /** The names of units and services. */
   readonly #changed = new Set<string>()
-  /** Pairs each unit or service with its claims, which have the form `HOST SERVICE`. */
+  /** Pairs each unit or service with its claims, which are results of `claimOf` as JSON. */
   readonly #claimants = new Pairs()
   /** Invariant: has exactly the claims of `#claimants`. */
   readonly #claims = new Set<string>()
@@ -33,7 +35,7 @@ export class WantedHosts {
     return true
   }
 
-  /** Yields after each changed unit. */
+  /** Has one record for each route. Yields after each changed unit. */
   *list(): Generator<undefined, readonly HostRecord[]> {
     for (const name of this.#changed) {
       this.#changed.delete(name)
@@ -41,15 +43,17 @@ export class WantedHosts {
       yield undefined
     }
     return [...this.#claims].map((claim) => {
-      const [host = '', service = ''] = claim.split(' ')
-      const record = this.#model.services.get(service)?.value
-      return { v: 1, host, service, ...(record?.kind === 'counted' && { project: record.project }) }
+      const host = JSON.parse(claim) as HostRecord
+      const record = this.#model.services.get(host.service)?.value
+      return record?.kind === 'counted' ? { ...host, project: record.project } : host
     })
   }
 
   #update(name: string): void {
     const service = serviceOf(name)
-    const wanted = new Set(this.#hostsOf(name).map((host) => `${host} ${service}`))
+    const wanted = new Set(
+      this.#hostsOf(name).map((line) => JSON.stringify(claimOf({ service }, line))),
+    )
     for (const claim of [...this.#claimants.secondsOf(name), ...wanted]) {
       this.#claimants.set(name, claim, wanted.has(claim))
       const [claimant] = this.#claimants.firstsOf(claim)
@@ -61,7 +65,7 @@ export class WantedHosts {
     if (revision === undefined && this.#model.revision !== undefined) this.#services.delete(service)
   }
 
-  #hostsOf(name: string): readonly string[] {
+  #hostsOf(name: string): readonly ServiceHost[] {
     const { services, units, revisions } = this.#model
     const record = services.get(name)?.value
     const target =
@@ -72,7 +76,7 @@ export class WantedHosts {
       const file = revision && revisions.get(serviceOf(name), revision)?.value.file
       if (!revision || !file) return []
       const { overlay } = unitFileOf({ name, revision, hash: '', file })
-      return overlay?.hosts?.map(({ host }) => host) ?? []
+      return overlay?.hosts ?? []
     })
   }
 }

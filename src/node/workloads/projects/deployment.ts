@@ -78,6 +78,7 @@ import { chooseRevision, type NewestImage, type RevisionRequest } from '../revis
 import { patternsOfServices } from '../../../core/trust/token-limits.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
 import { claimHosts } from '../hosts.ts'
+import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
 
 export interface Deployment {
   readonly project: string
@@ -117,7 +118,7 @@ export const referencedBlobsAndSecrets = (
   files: readonly ServiceFile[],
 ): Pick<ProjectEntry, 'blobs' | 'secrets'> => ({
   blobs: [...new Set(files.flatMap(({ spec }) => spec.blobs))],
-  secrets: [...new Set(files.flatMap(({ spec }) => spec.secrets))],
+  secrets: [...new Set(files.flatMap(({ spec }) => secretsAndLoginsOf(spec)))],
 })
 
 /**

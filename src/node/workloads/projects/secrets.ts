@@ -11,6 +11,7 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits, withAllFiles } from '../../cluster-state/units.ts'
+import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
 
 /** The project's secrets that are not in `kept`, and that no job, schedule or unit uses. */
 export async function findUnusedSecrets(
@@ -26,7 +27,7 @@ export async function findUnusedSecrets(
     store,
     (await listUnits(store)).map(({ value }) => value),
   )
-  const used = new Set(units.flatMap((unit) => unitFileOf(unit).secrets))
+  const used = new Set(units.flatMap((unit) => secretsAndLoginsOf(unitFileOf(unit))))
   // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
   // before a rerun.
   for (const { value } of [

@@ -69,6 +69,7 @@ import { listNames } from '../../../base/text/text.ts'
 import { eventUnitsMax } from '../../../core/records/schemas/event.ts'
 import { claimHosts, type HostClaims } from '../hosts.ts'
 import { requireUnambiguous, shortMachineIdsOf } from './short-machine-ids.ts'
+import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -512,9 +513,9 @@ export function refuseInactiveHostUnit(record: UnitRecord): void {
 export async function requireSecretAccess(
   { store }: StoreContext,
   { limits }: Permissions,
-  unit: Pick<ContainerUnitSpec, 'name' | 'project' | 'secrets'>,
+  unit: Pick<ContainerUnitSpec, 'name' | 'project' | 'secrets' | 'overlay'>,
 ): Promise<void> {
-  for (const name of unit.secrets) {
+  for (const name of secretsAndLoginsOf(unit)) {
     const record = (await readLocalRecord(store, secrets, name))?.value
     const refusal =
       limits === undefined

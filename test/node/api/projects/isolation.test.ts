@@ -38,6 +38,8 @@ const neighbours = {
         'ServicePort=8002:80',
         'ServicePort=40000:80',
         'ServiceHost=admin.test:80',
+        'ServiceHost=*.apps.admin.test:80',
+        'ServiceHost=api.eu.admin.test:80,path=/v1',
         'Group=shop-admin',
       ),
     ),
@@ -85,6 +87,15 @@ const volume = oneOf(
   'shop_%H_db-1',
 )
 const network = oneOf('shop_default', 'shop-admin_default', 'shop_eu_default', 'shop_eu_next')
+/** Each has a name in common with a route of `shop-admin`. */
+const theirHosts = [
+  'admin.test',
+  '*.apps.admin.test',
+  'x.apps.admin.test',
+  'api.eu.admin.test',
+  '*.eu.admin.test',
+]
+const hostName = oneOf('*.a.test', ...theirHosts)
 
 function settings(secrets: readonly string[]): fc.Arbitrary<Setting> {
   const flags = [
@@ -101,6 +112,12 @@ function settings(secrets: readonly string[]): fc.Arbitrary<Setting> {
     joined('OverlayNetwork=', network),
     joined('OverlayNetwork=shop_default\nServicePort=', port, ':80'),
     joined('OverlayNetwork=shop_default\nServiceHost=', oneOf('a.test', 'ADMIN.test'), ':80'),
+    joined(
+      'OverlayNetwork=shop_default\nServiceHost=',
+      hostName,
+      oneOf(':80', ':80,path=/v2', ',redirect=https://b.test'),
+    ),
+    joined('OverlayNetwork=shop_default\nServiceHost=a.test:80,login=', oneOf(...secrets)),
     joined('Group=', oneOf('shop', 'shop-web', 'shop-admin', 'shop-admin-dump', 'shop-admin-next')),
     joined(oneOf('MachineOf=', 'X-ConditionMachineOf='), unit),
     joined(oneOf('Conflicts=', 'Replaces='), fc.oneof(unit, oneOf('shop-*', '*'))),
@@ -176,7 +193,10 @@ function harmsOfUnit(name: string, file: string, ownSecret: string): string[] {
     volume: volumesOf(request.container).filter(isTheirName),
     network: networks.filter(isTheirName),
     secret: request.secrets.map(nameOf).filter((each) => each !== ownSecret),
-    host: (overlay?.hosts ?? []).flatMap(({ host }) => (host === 'admin.test' ? host : [])),
+    host: (overlay?.hosts ?? []).flatMap(({ host }) => (theirHosts.includes(host) ? host : [])),
+    login: (overlay?.hosts ?? [])
+      .flatMap(({ login }) => login ?? [])
+      .filter((each) => each !== ownSecret),
     container: containerName === 'shop-admin-web-1' ? [containerName] : [],
   }
   return Object.entries(found).flatMap(([kind, all]) => all.map((each) => `${kind}: ${each}`))
@@ -202,7 +222,7 @@ function theirRecords({ store }: Node): string[] {
   const response = store.store.range({ key: '/jangada/', rangeEnd: '/jangada0' })
   const items = response.kind === 'range' ? response.result.items : []
   return items
-    .filter(({ key }) => /\/(?:shop-admin(?!@)|shop_eu|admin\.test)/.test(key))
+    .filter(({ key }) => /\/(?:shop-admin(?!@)|shop_eu|[^/]*admin\.test)/.test(key))
     .map(({ key, modRevision }) => `${key} ${modRevision}`)
 }
 

@@ -1,0 +1,45 @@
+/** Builds the records of host names, and decides which names may have different owners. */
+import type { ServiceHost } from '../../base/network/overlay.ts'
+import {
+  type HostOwner,
+  isOwnedBy,
+  routesCharactersMax,
+  wildcardOver,
+} from '../../base/network/proxy.ts'
+import type { HostRecord, HostRoute } from '../records/schemas/certificate.ts'
+
+/** The record for one line of a file. It leaves out how a container is reached, because its endpoint says that. */
+export function claimOf({ service, project }: HostOwner, line: ServiceHost): HostRecord {
+  const { host, port: _port, protocol: _protocol, isSticky: _isSticky, ...route } = line
+  return { v: 1, host, service, ...(project && { project }), routes: [{ service, ...route }] }
+}
+
+export const routesIn = ({ routes, service }: HostRecord): readonly HostRoute[] =>
+  routes ?? [{ service }]
+
+/** The result does not depend on the order of `routes`, or on repetitions. */
+export function withRoutes(record: HostRecord, all: readonly HostRoute[]): HostRecord {
+  const byText = new Map(
+    all.map((each) => [JSON.stringify(each, Object.keys(each).toSorted()), each]),
+  )
+  const routes = [...byText].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, each]) => each)
+  return { ...record, service: routes[0]?.service ?? record.service, routes }
+}
+
+/** During updates, a record has the routes of several deployments. */
+export const deploymentsPerRecordMax = 3
+
+export const hasRoomForRoutes = (record: HostRecord, deployments: number): boolean =>
+  JSON.stringify(routesIn(record)).length <= deployments * routesCharactersMax
+
+export const isWildcardClaim = ({ host }: HostRecord): boolean => host.startsWith('*')
+
+/** The record of another owner that shares a name with `claim`. A wildcard owns all names that it covers. */
+export function findRival(claim: HostRecord, all: readonly HostRecord[]): HostRecord | undefined {
+  const wildcard = wildcardOver(claim.host)
+  const overlaps = ({ host }: HostRecord): boolean =>
+    isWildcardClaim(claim)
+      ? wildcardOver(host) === wildcard
+      : host === wildcard || host === claim.host
+  return all.find((each) => !isOwnedBy(each, claim) && overlaps(each))
+}

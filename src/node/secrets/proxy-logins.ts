@@ -1,0 +1,141 @@
+/** Brings the users of the routes' logins to the machines that run the managed proxy. */
+import * as Type from 'typebox'
+import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { loginFormat, loginsOf, parseUsers } from '../../core/proxy/logins.ts'
+import { hosts, secrets } from '../../core/records/keyspace.ts'
+import type { HostRecord } from '../../core/records/schemas/certificate.ts'
+import { checkUnitMayUseSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { Log } from '../../ports/log.ts'
+import { requireProxyOn } from '../certificates/proxy-certificates.ts'
+import { readLocalRecord } from '../cluster-state/record-access.ts'
+import type { EnrolContext } from '../enrol/context.ts'
+import { defineCall } from '../wire/calls.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
+import { handle, type Handler } from '../wire/handlers.ts'
+import { keyPartSchema, secretCallOptions } from './calls.ts'
+import { openValue } from './secrets.ts'
+
+const retryMs = 1000
+
+const requestSchema = Type.Object({ host: keyPartSchema, name: keyPartSchema })
+export type LoginRequest = Type.Static<typeof requestSchema>
+
+const loginSchema = Type.Union([
+  Type.Object({ users: Type.Array(Type.String()) }),
+  Type.Object({ problem: Type.String() }),
+])
+export type Login = Type.Static<typeof loginSchema>
+
+const openCall = defineCall({
+  name: 'login.open',
+  callers: 'all',
+  request: requestSchema,
+  response: loginSchema,
+  timeoutMs: 2000,
+  isPatient: true,
+})
+
+export const loginHandler = (context: EnrolContext): Handler =>
+  handle(openCall, (request, { peer }) => openLogin(context, peer.machineId, request))
+
+/** Rejects like `askForSecret`. */
+export const askForLogin = (forwarder: Forwarder, request: LoginRequest): Promise<Login> =>
+  forwarder.callMembers(openCall, request, secretCallOptions)
+
+/** A secret that is no list of users never leaves the voter. */
+async function openLogin(
+  { store, clusterKeys }: EnrolContext,
+  machineId: string,
+  { host, name }: LoginRequest,
+): Promise<Login> {
+  await clusterKeys.requireCa()
+  await requireProxyOn(store, machineId)
+  const { routes = [], project } = { ...(await readLocalRecord(store, hosts, host))?.value }
+  const route = routes.find(({ login }) => login === name)
+  if (route === undefined)
+    throw new JangadaError('JGD_FORBIDDEN', `no route of ${host} has the login ${name}`)
+  const secret = (await readLocalRecord(store, secrets, name))?.value
+  if (secret === undefined) return { problem: unknownSecretError(name).message }
+  const refusal = checkUnitMayUseSecret({ name: route.service, project }, secret)
+  if (refusal !== undefined) return { problem: refusal.message }
+  const value = await openValue(clusterKeys, name, secret.sealed)
+  if (value === undefined) return { problem: `the secret ${name} cannot be decrypted` }
+  const users = parseUsers(fromUtf8(value))
+  return users === undefined ? { problem: loginFormat } : { users }
+}
+
+export interface ProxyLoginsOptions {
+  /** Asks the voters: `ClusterCore.fetchLogin`. */
+  readonly fetchLogin: (request: LoginRequest) => Promise<Login>
+  readonly clock: Clock
+  readonly log: Log
+  readonly signal: AbortSignal
+  readonly onChange: () => void
+}
+
+/** While no voter answers, it keeps the last users. */
+export class ProxyLogins {
+  readonly #options: ProxyLoginsOptions
+  readonly #task = new CoalescedTask(() => this.#update())
+  /** By `HOST/SECRET`. Invariant: a login is at least as new as its `loginsVersion`. */
+  readonly #opened = new Map<string, { login: Login; loginsVersion: string | undefined }>()
+  #hosts: readonly HostRecord[] = []
+  #isRead = false
+
+  constructor(options: ProxyLoginsOptions) {
+    this.#options = options
+  }
+
+  setHosts(records: readonly HostRecord[]): void {
+    this.#hosts = records
+    this.#task.request()
+  }
+
+  /** Whether all logins were read once. The proxy should keep its earlier ones until then. */
+  get isRead(): boolean {
+    return this.#isRead
+  }
+
+  readonly usersOf = (host: string, name: string): readonly string[] | undefined => {
+    const login = this.#opened.get(`${host}/${name}`)?.login
+    return login && 'users' in login ? login.users : undefined
+  }
+
+  async #update(): Promise<void> {
+    const { clock, log, signal, onChange } = this.#options
+    const unused = new Set(this.#opened.keys())
+    try {
+      for (const record of this.#hosts) {
+        for (const name of loginsOf(record.routes)) {
+          unused.delete(`${record.host}/${name}`)
+          await this.#open(record, name)
+        }
+      }
+    } catch (error) {
+      log.debug('cannot read the logins of routes', { cause: describeError(error) })
+      await sleep(clock, retryMs, signal)
+      if (!signal.aborted) this.#task.request()
+      return
+    }
+    for (const key of unused) this.#opened.delete(key)
+    this.#isRead = true
+    if (!signal.aborted) onChange()
+  }
+
+  async #open({ host, loginsVersion }: HostRecord, name: string): Promise<void> {
+    const { fetchLogin, log, signal } = this.#options
+    const known = this.#opened.get(`${host}/${name}`)
+    if (signal.aborted || (known !== undefined && known.loginsVersion === loginsVersion)) return
+    const login = await fetchLogin({ host, name })
+    if ('problem' in login)
+      log.warn('a route answers 503, because its login is unusable', {
+        host,
+        name,
+        cause: login.problem,
+      })
+    this.#opened.set(`${host}/${name}`, { login, loginsVersion })
+  }
+}

@@ -1,0 +1,69 @@
+import t from 'tap'
+import { parseUsers } from '../../../src/core/proxy/logins.ts'
+import { forwardedRouterNameOf, parseRouterName } from '../../../src/core/proxy/names.ts'
+import { findAuthServer, routesOf } from '../../../src/core/proxy/routes.ts'
+import { ana, ben, containerWith, hostRecordsOf } from '../../support/site-routes.ts'
+
+const open = containerWith(1, ['a.test:80'])
+const rules = 'login=staff,allow=10.0.0.0/8,forward-auth=https://auth.test'
+const guarded = containerWith(2, [`a.test:80,${rules}`], { isReady: false })
+const expected = {
+  logins: ['staff'],
+  allowLists: [['10.0.0.0/8']],
+  forwardAuths: ['https://auth.test'],
+}
+
+t.test(
+  'a route has the access rules of every file, wherever the proxy learns of them first',
+  async (t) => {
+    t.has(routesOf(hostRecordsOf([open, guarded]), [open]), [expected])
+    t.has(routesOf(hostRecordsOf([open]), [open, guarded]), [expected])
+    const both = containerWith(3, ['*.a.test:80', `admin.a.test:80,${rules}`])
+    t.has(routesOf(hostRecordsOf([both]).slice(0, 1), [both])[1], {
+      host: 'admin.a.test',
+      ...expected,
+    })
+  },
+)
+
+t.test("another project's container adds no route and no rule", async (t) => {
+  const own = containerWith(1, ['a.test:80', '*.a.test:80'])
+  const lines = [`a.test:80,${rules}`, 'a.test:80,path=/x', 'x.a.test:80']
+  const hosts = hostRecordsOf([own])
+  t.same(
+    routesOf(hosts, [own, containerWith(2, lines, { project: 'blog' })]),
+    routesOf(hosts, [own]),
+  )
+})
+
+t.test('a redirect begins when no file serves the route any more', async (t) => {
+  const hosts = hostRecordsOf([containerWith(2, ['a.test,redirect=https://b.test'])])
+  t.equal(routesOf(hosts, [open])[0]?.redirect, undefined)
+  t.equal(routesOf(hosts, [])[0]?.redirect?.url, 'https://b.test')
+})
+
+t.test("forward authentication reaches only the owner's own server", async (t) => {
+  const all = [
+    containerWith(1, ['a.test:80', '*.a.test:80', `b.test:80,${rules}`]),
+    containerWith(2, ['a.test:81,path=/auth,strip-path=true', 'auth.test:81']),
+    containerWith(3, ['blog.test:80'], { project: 'blog' }),
+  ]
+  const byHost = Map.groupBy(routesOf(hostRecordsOf(all), all), ({ host }) => host)
+  const find = (url: string) =>
+    findAuthServer(byHost, { owner: 'shop', host: 'a.test', path: '/admin' }, `https://${url}`)
+  t.has(find('a.test/auth/check?a=b'), { server: { port: 81 }, target: '/check?a=b' })
+  t.has(find('auth.test'), { server: { port: 81 }, target: '/' })
+  for (const url of ['blog.test', 'localhost', 'a.test/authx', 'x.a.test', 'b.test'])
+    t.equal(find(url), undefined, url)
+})
+
+t.test('a login has only users with hashes of a bounded cost', async (t) => {
+  t.same(parseUsers(`# staff\r\n${ana}\r\n\n${ben}\n`), [ana, ben])
+  for (const text of ['', 'ana:secret', `${ana}\nother`, `{${ana}`, ana.replace('$05$', '$13$')])
+    t.equal(parseUsers(text), undefined, text)
+})
+
+t.test('the requests of a load balancer count for their route', async (t) => {
+  const route = { owner: 'shop', host: '*.a.test', path: '/api' }
+  t.same(parseRouterName(`${forwardedRouterNameOf(route)}@file`), route)
+})
