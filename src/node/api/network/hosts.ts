@@ -87,7 +87,7 @@ async function listHosts(context: ApiContext, permissions: Permissions): Promise
       url: `${urlOfHost(host, ports)}${path === '/' ? '' : path}`,
       ...(project !== undefined && { project }),
       services: services.filter(isVisible),
-      ...(redirect !== undefined && { redirect }),
+      ...(redirect && { redirect: redirect.url }),
       ready: servers.length,
       state,
       ...(cause && { cause: redactOthers(cause.text) }),
