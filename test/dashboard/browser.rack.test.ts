@@ -33,6 +33,7 @@ import {
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
 import { runs } from '../support/unit-state.ts'
 import { brokenWords, click, confirm, fill, press, seeText, signIn } from './person.ts'
+import { addHosts } from '../node/api/dashboard/sample-hosts.ts'
 
 t.setTimeout(600_000)
 
@@ -40,6 +41,7 @@ execFileSync(process.execPath, [path.join(import.meta.dirname, '../../scripts/da
 const stop = new AbortController()
 const staticFiles = embeddedStaticFiles()
 const node = await sampleCluster(stop.signal, { staticFiles })
+addHosts(node)
 const host = '127.0.0.1'
 const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
 const tls = await openListener(
@@ -67,6 +69,7 @@ const pages = {
   compose: ['/unit?name=shop-web@.service', '4 (current)'],
   container: ['/unit?name=shop-web@3.service', 'instance of shop / web'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
+  hosts: ['/hosts', 'mail.example.com'],
   jobs: ['/jobs', 'Next run'],
   job: ['/job?name=load', 'NAME=rui'],
   events: ['/events', 'no heartbeat'],

@@ -1,8 +1,8 @@
 /** Judges whether clients get an answer from a route. Alerts, commands and the dashboard all show this verdict. */
-import { proxyService } from '../../base/network/proxy.ts'
+import { isUnderPath, proxyService, splitUrl } from '../../base/network/proxy.ts'
 import { isStalled, isStuck } from '../../base/units/services.ts'
 import { type CauseFacts, type FirstCause, firstCauseOf } from '../rollout/first-cause.ts'
-import type { Route } from './routes.ts'
+import { findAuthServer, type Route } from './routes.ts'
 
 export const routeStates = ['up', 'starting', 'stopped', 'down'] as const
 
@@ -14,15 +14,22 @@ export interface RouteHealth {
 
 export type JudgedRoute = Route & RouteHealth
 
-export interface RouteFacts extends CauseFacts {
+interface ProxyFacts {
   readonly hasReadyProxy: boolean
+  readonly routesByHost: ReadonlyMap<string, readonly Route[]>
+}
+
+export interface RouteFacts extends CauseFacts, ProxyFacts {
   /** The service was deployed only once, and has not taken the host name over from another one. */
   readonly isNew: (service: string) => boolean
 }
 
 /** Whether `judgeRoute` would say `up`. This needs far fewer facts. */
-export const isServed = (route: Route, hasReadyProxy: boolean): boolean =>
-  hasReadyProxy && hasAnswer(route)
+export const isServed = (route: Route, facts: ProxyFacts): boolean =>
+  facts.hasReadyProxy && hasAnswer(route) && findUnservedAuth(route, facts) === undefined
+
+const findUnservedAuth = (route: Route, { routesByHost }: ProxyFacts): string | undefined =>
+  route.forwardAuths.find((url) => findAuthServer(routesByHost, route, url) === undefined)
 
 const hasAnswer = ({ redirect, servers }: Route): boolean =>
   redirect !== undefined || servers.length > 0
@@ -34,11 +41,26 @@ export function judgeRoute(route: Route, facts: RouteFacts): RouteHealth {
     if (launched.length === 0) return { state: 'stopped' }
     for (const each of launched) problems.push(judgeService(each, facts.isNew(each), facts))
   }
+  const authUrl = findUnservedAuth(route, facts)
+  if (authUrl !== undefined) problems.push(judgeAuth(route, authUrl, facts))
   if (!facts.hasReadyProxy) {
     const { state, cause } = judgeService(proxyService, true, facts)
     problems.unshift({ state, cause: { ...cause, text: `no proxy is ready: ${cause.text}` } })
   }
   return problems.find(({ state }) => state === 'down') ?? problems[0] ?? { state: 'up' }
+}
+
+/** The proxy closes a route whose forward authentication does not answer. */
+function judgeAuth(route: Route, url: string, facts: RouteFacts): RouteHealth {
+  const { host, path } = splitUrl(url)
+  const auth = facts.routesByHost.get(host)?.findLast((each) => isUnderPath(path, each.path))
+  const [service] = auth?.owner === route.owner && !hasAnswer(auth) ? auth.services : []
+  if (service !== undefined) return judgeService(service, facts.isNew(service), facts)
+  const text = 'no route serves the URL of its forward authentication'
+  return {
+    state: 'down',
+    cause: { service: route.services[0] ?? '', text, next: 'jangada docs host-names' },
+  }
 }
 
 /** Only a request stops units. A unit that has failed or exited stays launched. */

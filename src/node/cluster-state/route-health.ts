@@ -22,7 +22,8 @@ export async function readJudgedRoutes(
   const endpoints = valuesOf(members).filter((each) => each.kind === 'endpoint')
   const hasReadyProxy = endpoints.some(({ unit, isReady }) => isReady && isProxyUnit(unit))
   const routes = routesOf(valuesOf(hosts), endpoints)
-  if (routes.every((each) => isServed(each, hasReadyProxy)))
+  const proxy = { hasReadyProxy, routesByHost: Map.groupBy(routes, ({ host }) => host) }
+  if (routes.every((each) => isServed(each, proxy)))
     return routes.map((each) => ({ ...each, state: 'up' }))
 
   const routed = new Set(routes.flatMap((each) => each.services))
@@ -39,7 +40,7 @@ export async function readJudgedRoutes(
       const { value, createRevision = 0 } = services.get(service) ?? {}
       return deploymentOf(value) <= 1 && createRevision <= (claimedAt.get(route.host) ?? 0)
     }
-    return { ...route, ...judgeRoute(route, { statusOf, machines, hasReadyProxy, isNew }) }
+    return { ...route, ...judgeRoute(route, { ...proxy, statusOf, machines, isNew }) }
   })
   return new TimeSlices(context.clock).runToEnd(judged)
 }

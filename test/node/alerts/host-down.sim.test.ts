@@ -15,19 +15,21 @@ import { request } from '../../sim/helpers/unit-helpers.ts'
 import { testEnvironment } from '../../tools/cli/fixture.ts'
 import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
 
 t.setTimeout(600_000)
 
 const plain = { image: 'busybox:jangada', restart: 'always', stop_grace_period: '1s' }
-const site = (name: string) => ({ ...plain, 'x-hosts': [`${name}.test:80`] })
+/** Without a restart policy, an unhealthy container stays so. */
+const site = (name: string) => ({ ...plain, restart: 'no', 'x-hosts': [`${name}.test:80`] })
 /** Its migration waits for a lock. */
 const blog = (seconds: number) => ({
-  web: { ...site('blog'), pre_start: [{ command: `sh -c 'sleep ${seconds}'` }] },
+  web: { ...site('blog'), restart: 'always', pre_start: [{ command: `sh -c 'sleep ${seconds}'` }] },
 })
 const on = (name: string) => ({ placement: { constraints: [`node.hostname == ${name}`] } })
 
 async function start(t: Test, machines: 1 | 3) {
-  const cluster = new SimulatedCluster({ seed: 3, shape: { machines, voters: 3 } })
+  const cluster = new SimulatedCluster({ seed: 3, shape: { machines, voters: 3 }, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-down-'))
   t.teardown(() => rmSync(directory, { recursive: true }))
@@ -39,7 +41,7 @@ async function start(t: Test, machines: 1 | 3) {
     const code = await runCli(words.split(' '), {
       ...testEnvironment(path.join(directory, 'socket'), new Map()),
       ...simulatedEnvironment(cluster),
-      wallMs: () => cluster.leader!.machine.clock.wallMs(),
+      wallMs: () => cluster.leader!.machine.process!.clock.wallMs(),
       stdout: print,
       stderr: print,
       projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
