@@ -5,6 +5,7 @@ import type { ApplicationsPage, PageChrome, ProjectPage } from '../../node/api/d
 import type { ServiceItem } from '../../node/api/dashboard/views.ts'
 import { changeProject } from '../actions.ts'
 import { countText, nameOf, numberText, sumOf } from '../format.ts'
+import { requestsCard } from '../graphs.ts'
 import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'

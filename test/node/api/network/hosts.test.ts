@@ -9,8 +9,8 @@ t.test('each route has its own state, and a limited token sees only its own', as
   const node = await sampleCluster(stop.signal)
   addHosts(node)
   const list = async (limits: object): Promise<string[]> => {
-    const headers = { authorization: `Bearer ${await createTokenText(node, 'read', limits)}` }
-    const { text } = await node.ask('GET', '/v1/hosts', undefined, { listener: 'tls', headers })
+    const bearer = await createTokenText(node, 'read', limits)
+    const { text } = await node.ask('GET', '/v1/hosts', undefined, { listener: 'tls', bearer })
     const { hosts } = JSON.parse(text) as HostsResponse
     return hosts.map(({ host, path, ready, state }) => `${host}${path} ${ready} ${state}`)
   }
