@@ -21,7 +21,7 @@ const { a, b, div, footer, header, img, main, nav, p, span } = tags
 const tabs = {
   cluster: 'Cluster',
   applications: 'Applications',
-  hosts: 'Hosts',
+  hosts: 'Host names',
   machines: 'Machines',
   jobs: 'Jobs',
   events: 'Events',

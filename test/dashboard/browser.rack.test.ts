@@ -41,7 +41,6 @@ execFileSync(process.execPath, [path.join(import.meta.dirname, '../../scripts/da
 const stop = new AbortController()
 const staticFiles = embeddedStaticFiles()
 const node = await sampleCluster(stop.signal, { staticFiles })
-addHosts(node)
 const host = '127.0.0.1'
 const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
 const tls = await openListener(
@@ -96,6 +95,7 @@ t.test(
   'every page is accessible, on a desktop in light mode and on a phone in dark mode',
   async (t) => {
     const { page, problems } = await tabFor(t, node.init.adminToken)
+    addHosts(t, node)
     for (const [screen, scheme] of [
       ['desktop', 'light'],
       ['phone', 'dark'],
@@ -123,6 +123,7 @@ t.test(
 
 t.test('the pages can be read and filtered without JavaScript', async (t) => {
   const { page, problems } = await tabFor(t, node.init.adminToken)
+  addHosts(t, node)
   await page.setJavaScriptEnabled(false)
   for (const [name, [url, text]] of Object.entries(pages)) {
     let shown = ''

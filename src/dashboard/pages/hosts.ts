@@ -8,16 +8,17 @@ import { status, unitLink } from '../parts.ts'
 const { a, code, div } = tags
 
 /** A phone has no room for the column of certificates. */
-const nameCell = ({ name, url, certificate }: HostItem): Markup =>
+const nameCell = ({ name, url, note: text, certificate }: HostItem): Markup =>
   join(
     url === null ? prose(name) : a({ href: url }, prose(name)),
+    note(text),
     div({ class: 'narrow' }, note(`certificate: ${certificate.state}`)),
   )
 
 const hostTable = (hosts: readonly HostItem[]): Markup =>
   listTable(hosts, ({ name }) => name, [
     { title: 'Host name', cell: nameCell },
-    { title: 'State', cell: (each) => join(status(each.health, each.state), note(each.note)) },
+    { title: 'State', cell: ({ health, state }) => status(health, state) },
     { title: 'Ready', style: 'optional number', cell: ({ ready }) => ready ?? '–' },
     {
       title: 'Services',

@@ -29,7 +29,11 @@ const blog = (seconds: number) => ({
 const on = (name: string) => ({ placement: { constraints: [`node.hostname == ${name}`] } })
 
 async function start(t: Test, machines: 1 | 3) {
-  const cluster = new SimulatedCluster({ seed: 3, shape: { machines, voters: 3 }, invariants: clusterInvariants })
+  const cluster = new SimulatedCluster({
+    seed: 3,
+    shape: { machines, voters: 3 },
+    invariants: clusterInvariants,
+  })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-down-'))
   t.teardown(() => rmSync(directory, { recursive: true }))

@@ -3090,6 +3090,7 @@ export interface ProjectRow {
       sinceMs: number
       /** @min 0 */
       deadlineMs: number
+      isStalled: boolean
       /** @min 0 */
       mostReady: number
     }
@@ -4032,6 +4033,7 @@ export interface ServiceRow {
     sinceMs: number
     /** @min 0 */
     deadlineMs: number
+    isStalled: boolean
     /** @min 0 */
     mostReady: number
   }
@@ -4295,6 +4297,7 @@ export interface ServicesResponse {
       sinceMs: number
       /** @min 0 */
       deadlineMs: number
+      isStalled: boolean
       /** @min 0 */
       mostReady: number
     }

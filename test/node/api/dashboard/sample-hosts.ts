@@ -1,4 +1,5 @@
 /** Gives the sample cluster routes: one that is up, a redirect, and two that are down. */
+import type { Test } from 'tap'
 import { proxyNetwork, proxyService } from '../../../../src/base/network/proxy.ts'
 import { hosts, networkMembers } from '../../../../src/core/records/keyspace.ts'
 import type { Node } from '../fixture.ts'
@@ -19,7 +20,8 @@ function endpoint(service: string, more = {}) {
   return networkMembers.put({ ...record, names: [], ...more }, proxyNetwork, service, 'a')
 }
 
-export function addHosts({ store }: Node): void {
+/** They go with the test, because the shop's own proxy cannot be deployed beside them. */
+export function addHosts(t: Test, { store }: Node): void {
   const service = 'shop-web@.service'
   const host = 'shop.example.com'
   const routes = [
@@ -27,6 +29,10 @@ export function addHosts({ store }: Node): void {
     { service, path: '/old', redirect: `https://${host}` },
     { service, path: '/admin', forwardAuth: 'https://auth.example.com/check' },
   ]
+  t.teardown(() => {
+    for (const name of [host, 'mail.example.com'])
+      store.put({ kind: 'delete', key: hosts.key(name) })
+  })
   store.put(
     hosts.put({ v: 1, host, service, project: 'shop', routes }, host),
     hosts.put({ v: 1, host: 'mail.example.com', service: 'mail.service' }, 'mail.example.com'),

@@ -99,6 +99,12 @@ export async function deployShop(node: Node): Promise<void> {
   }
   await judge(node, web, 4, {
     phase: 'progressing',
+    progress: {
+      sinceMs: Date.now() - 60_000,
+      deadlineMs: Date.now() + 540_000,
+      isStalled: false,
+      mostReady: 3,
+    },
     counts: { wanted: 4, updated: 3, ready: 3 },
     waitsFor: {
       ...wait,

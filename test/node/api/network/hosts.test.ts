@@ -7,7 +7,7 @@ t.test('each route has its own state, and a limited token sees only its own', as
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   const node = await sampleCluster(stop.signal)
-  addHosts(node)
+  addHosts(t, node)
   const list = async (limits: object): Promise<string[]> => {
     const bearer = await createTokenText(node, 'read', limits)
     const { text } = await node.ask('GET', '/v1/hosts', undefined, { listener: 'tls', bearer })
