@@ -110,7 +110,8 @@ export async function checkSite(t: Test, entrance: Entrance): Promise<void> {
   const curl = curlAt(entrance)
   for (const [url, expected, ...flags] of cases) {
     const got = await curl(url, ...flags)
-    t.strictSame(got, { ...got, ...expected }, [url, ...flags].join(' '))
+    const asked = Object.fromEntries(Object.keys(expected).map((key) => [key, got[key]]))
+    t.strictSame(asked, expected, [url, ...flags].join(' '))
   }
   const { cookies = '', container } = await curl('shop.test/cart')
   t.same(

@@ -70,7 +70,7 @@ await t.test('real clients use each key', async (t) => {
   await shop.write('cert.pem', certificatePem)
   await shop.write('key.pem', keyPem)
   await shop.run('jangada cluster set acme-directory=off')
-  await shop.run('jangada certificate add cert.pem key.pem')
+  await shop.run('jangada secret certificate add cert.pem key.pem')
   t.comment(await shop.run('jangada compose up'))
   await untilServed('shop.test/team', '-b', 'session=ana')
   await checkSite(t, entrance)

@@ -98,7 +98,7 @@ export function parseServiceHost([address = '', ...fields]: readonly string[]):
     const isLoop = target.host === host && isUnderPath(target.path, options.path ?? '/')
     return isLoop ? 'the redirect leads to its own route' : [{ host, ...options }]
   }
-  const port = parseInteger(portText ?? '', 1, 65_535)
+  const port = parseInteger(portText?.match(/^\d+$/)?.[0] ?? '', 1, 65_535)
   if (port !== undefined) return [{ host, port, ...options }]
   return `add the port on which the container serves plain HTTP, as in ${host}:8000`
 }
