@@ -231,6 +231,7 @@ function updateLines({ update }: ServicePlan): string[] {
       : []),
     ...(update.startsFirst ? ['UpdateOrder=start-first'] : []),
     ...(update.rollsBack ? ['UpdateFailureAction=rollback'] : []),
+    ...(update.ignoresErrorRate ? ['UpdateCheckErrorRate=false'] : []),
   ]
 }
 
