@@ -188,7 +188,7 @@ t.test('a config is uploaded, and a secret is stored outside the unit file', (t)
     { source: { text: 'hello', access: { mode: 0o440, uid: 7 } }, target: '/etc/motd' },
   ])
   t.same(
-    service().secrets.map(({ value, options }) => `${fromUtf8(value)} ${options.split(',')[0]}`),
+    service().secrets.map(({ value, options }) => `${fromUtf8(value)} ${options?.split(',')[0]}`),
     ['hunter2 target=/run/secrets/pin', 'hunter3 target=/run/secrets/t'],
   )
   t.same(flags('secret'), ['key,target=/run/secrets/key,uid=0,gid=0,mode=0444'])
