@@ -110,7 +110,12 @@ import { Forwarder } from './wire/forwarder.ts'
 import { type CallContext, handle, type Handler, Handlers } from './wire/handlers.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
-import { askForLogin, type Login, loginHandler, type LoginRequest } from './secrets/proxy-logins.ts'
+import {
+  askForLogin,
+  type Login,
+  loginHandler,
+  type LoginRequest,
+} from './certificates/proxy-logins.ts'
 
 /**
  * How long `start` waits for the local replica. If reading the Raft log takes longer, everything else starts

@@ -21,7 +21,7 @@ import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { applyEveryMs, type LocalNetworks } from './local-networks.ts'
-import { ProxyLogins, type ProxyLoginsOptions } from '../../secrets/proxy-logins.ts'
+import { ProxyLogins, type ProxyLoginsOptions } from '../../certificates/proxy-logins.ts'
 import { proxySettingsOf } from '../../../core/records/settings.ts'
 
 /** How long a start waits for the first file, before it fails and says why. */

@@ -9,14 +9,14 @@ import type { HostRecord } from '../../core/records/schemas/certificate.ts'
 import { checkUnitMayUseSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
-import { requireProxyOn } from '../certificates/proxy-certificates.ts'
+import { requireProxyOn } from './proxy-certificates.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { defineCall } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler } from '../wire/handlers.ts'
-import { keyPartSchema, secretCallOptions } from './calls.ts'
-import { openValue } from './secrets.ts'
+import { keyPartSchema, secretCallOptions } from '../secrets/calls.ts'
+import { openValue } from '../secrets/secrets.ts'
 
 const retryMs = 1000
 
