@@ -8,6 +8,7 @@ import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'node:tls'
 import {
+  healthAddress,
   proxyUnitFile,
   routesFile,
   type RoutesInput,
@@ -47,6 +48,7 @@ export async function startTraefik(settings: Partial<ProxySettings> = {}) {
   const directory = mkdtempSync(path.join(tmpdir(), 'traefik-'))
   const file = path.join(directory, routesFile.name)
   const port = await freePort()
+  const privateAddress = `127.0.0.1:${await freePort()}`
   const unitFile = proxyUnitFile({
     ...proxySettingsOf(undefined),
     image: testedProxyImage,
@@ -56,6 +58,7 @@ export async function startTraefik(settings: Partial<ProxySettings> = {}) {
     .slice(unitFile.indexOf(testedProxyImage))
     .replace(routesFile.directory, directory)
     .replace('address=:8443', `address=127.0.0.1:${port}`)
+    .replace(`address=${healthAddress}`, `address=${privateAddress}`)
     .replaceAll(/address=\S*:808\d\b/g, 'address=127.0.0.1:0')
     .match(/--\S+/g)
   writeFileSync(file, '{}')
@@ -93,5 +96,8 @@ export async function startTraefik(settings: Partial<ProxySettings> = {}) {
     rmSync(directory, { recursive: true })
   }
 
-  return { pid: child.pid, port, ask, load, stop }
+  const metrics = async (): Promise<string> =>
+    (await fetch(`http://${privateAddress}/metrics`)).text()
+
+  return { pid: child.pid, metrics, port, ask, load, stop }
 }

@@ -1,6 +1,11 @@
 /** The alert rules about what the clients of host names get. Summaries are public, so only descriptions have the names. */
+import { sumOf } from '../../base/collections/sum.ts'
 import { routeText } from '../../base/network/proxy.ts'
-import type { AlertRule } from './rule.ts'
+import { failedOf, meanOf, type RequestCounts, totalOf } from '../metrics/requests.ts'
+import { finestStepMs } from '../metrics/series.ts'
+import type { JudgedRoute } from '../proxy/health.ts'
+import { firstCauseOf } from '../rollout/first-cause.ts'
+import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
 /** A subject is a part of a key. */
 const subjectMax = 512
@@ -29,4 +34,54 @@ export const hostDown: AlertRule = {
       }
     }
   },
+}
+
+const failedShareMin = 0.1
+const requestsMin = 20
+/** Errors in fewer steps of 10 s are a hiccup. This takes the place of `forMs`. */
+const failingStepsMin = 3
+
+const isFailing = (rates: RequestCounts): boolean =>
+  failedOf(rates) > 0 && failedOf(rates) >= failedShareMin * totalOf(rates)
+
+/**
+ * Judges each service by itself, so that a busy page does not hide a failing API under the same name. The proxy's own 503 are
+ * left to `hostDown`.
+ */
+export const hostErrors: AlertRule = {
+  name: 'JangadaHostErrors',
+  severity: 'critical',
+  forMs: 0,
+  groupIntervalMs: 10_000,
+  plural: 'services answer with errors',
+  command: 'jangada hosts',
+  hasFacts: ({ routes }) => routes !== undefined,
+  *problems(facts) {
+    const seen = new Set<string>()
+    for (const route of facts.routes ?? []) {
+      if (route.redirect !== undefined) continue
+      for (const service of route.services) {
+        if (!seen.has(service)) yield errorsOf(service, route, facts)
+        seen.add(service)
+      }
+    }
+  },
+}
+
+function errorsOf(service: string, route: JudgedRoute, facts: ClusterFacts): Problem | undefined {
+  const steps = facts.requestsOf(service)
+  // Without measurements, as after an election, an alert stays as it is.
+  if (steps.length >= failingStepsMin && !isFailing(meanOf(steps))) return undefined
+  const requests = (sumOf(steps, totalOf) * finestStepMs) / 1000
+  const isCertain = requests >= requestsMin && steps.filter(isFailing).length >= failingStepsMin
+  const cause = firstCauseOf(service, facts)
+  const ending = cause === undefined ? '' : `: ${cause.text}`
+  const next = cause?.next ?? `run "jangada hosts" and "jangada logs ${service}"`
+  return {
+    subject: service,
+    unit: service,
+    summary: `${service} answers with errors${ending}`,
+    description: `${service} answers at least a tenth of its requests, such as for ${routeText(route)}, with 5xx${ending}. Next: ${next}`,
+    isOutdated: !isCertain,
+  }
 }

@@ -32,10 +32,11 @@ import {
   volumeFirstCopySlow,
   volumeOperationFailing,
 } from './volume-rules.ts'
-import { hostDown } from './host-rules.ts'
+import { hostDown, hostErrors } from './host-rules.ts'
 
 export const rules: readonly AlertRule[] = [
   hostDown,
+  hostErrors,
   quorumAtRisk,
   addressUnassigned,
   machineLost,

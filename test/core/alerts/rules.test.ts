@@ -9,6 +9,7 @@ import {
   quorumLost,
 } from '../../../src/core/alerts/cluster-rules.ts'
 import { backupFailed } from '../../../src/core/alerts/backup-rules.ts'
+import { hostErrors } from '../../../src/core/alerts/host-rules.ts'
 import { jobFailed, jobNotPlaced, scheduleStalled } from '../../../src/core/alerts/job-rules.ts'
 import {
   diskFillingUp,
@@ -21,6 +22,7 @@ import {
   maintenanceStopped,
   maintenanceWaiting,
 } from '../../../src/core/alerts/maintenance-rules.ts'
+import type { JudgedRoute } from '../../../src/core/proxy/health.ts'
 import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
 import { operationsOf } from '../../../src/core/upgrade/maintenance.ts'
 import { startReboot } from '../../../src/core/upgrade/reboot.ts'
@@ -52,6 +54,7 @@ const healthy: ClusterFacts = {
   unplacedInstances: [],
   services: [],
   statusOf: () => undefined,
+  requestsOf: () => [],
   volumes: volumeFactsOf({
     volumes: [],
     sets: [],
@@ -314,4 +317,23 @@ t.test('each old system image is one problem, while a ready machine runs it', as
   const found = [...systemImageOld.problems({ ...healthy, machines })]
   t.match(found, [{ subject: machines[1]?.imageDate }])
   t.equal(found.length, 1)
+})
+
+t.test('errors raise an alert if they are a tenth of enough requests, and last', async (t) => {
+  const routes = [
+    { host: 'shop.test', path: '/', services: ['web@.service'] } as unknown as JudgedRoute,
+  ]
+  const verdict = (perSecond: number, ...shares: number[]): string => {
+    const requestsOf = () =>
+      shares.map((share) => [perSecond * (1 - share), 0, 0, perSecond * share])
+    const [problem] = problemsOf(hostErrors, { routes, requestsOf })
+    if (problem === undefined) return 'resolves'
+    return problem.isOutdated ? 'stays' : 'fires'
+  }
+  t.equal(verdict(5, 0, 0, 0, 0.3, 0.3, 0.3), 'fires')
+  t.equal(verdict(5, 0.05, 0.05, 0.05), 'resolves')
+  t.equal(verdict(0, 0, 0, 0), 'resolves')
+  t.equal(verdict(5, 0, 0, 0, 0, 1, 1), 'stays', 'a hiccup')
+  t.equal(verdict(0.2, 1, 1, 1, 1, 1, 1), 'stays', 'too few requests')
+  t.equal(verdict(5), 'stays', 'a new leader')
 })

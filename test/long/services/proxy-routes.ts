@@ -6,6 +6,14 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t from 'tap'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
+import { addCounts, failedOf, noRequests } from '../../../src/core/metrics/requests.ts'
+import {
+  isBackend,
+  parseProxyMetrics,
+  type ProxyMetrics,
+  responsesSince,
+} from '../../../src/core/proxy/metrics.ts'
 import type { EndpointRecord } from '../../../src/core/records/schemas/overlay.ts'
 import { compose } from '../../core/compose/helpers.ts'
 import { ana, ben, containerWith, hostRecordsOf } from '../../support/site-routes.ts'
@@ -64,6 +72,30 @@ await t.test('real clients use each key', async (t) => {
     ...(['web', 'web', 'api', 'idle'] as const).map((each, at) => containerOf(at + 1, each)),
   )
   await checkSite(t, entrance)
+})
+
+await t.test('the counts of requests have no errors that clients have not seen', async (t) => {
+  const read = async () => runWithoutYielding(parseProxyMetrics(await traefik.metrics()))
+  const ofBackends = (before: ProxyMetrics | undefined, now: ProxyMetrics) =>
+    responsesSince(before, now)
+      .filter(({ source }) => isBackend(source))
+      .reduce((sum, { counts }) => addCounts(sum, counts), noRequests)
+  const first = await read()
+  t.match(await traefik.metrics(), 'protocol="grpc"')
+  t.equal(failedOf(ofBackends(undefined, first)), 0, 'gRPC and WebSockets have succeeded')
+  const refusing = containerWith(2, ['shop.test:1'], { revision: 'b' })
+  await load(containerWith(1, [shop]), refusing)
+  for (let request = 0; request < 6; request += 1) t.equal(await statusOf('shop.test/'), '200')
+  const second = await read()
+  t.same(ofBackends(first, second).slice(0, 4), [6, 0, 0, 0])
+  await load(refusing)
+  t.equal(await statusOf('shop.test/'), '502')
+  t.same(
+    ofBackends(second, await read()).slice(0, 4),
+    [0, 0, 0, 1],
+    'four attempts are one request',
+  )
+  await load(containerOf(1, 'web'), containerOf(3, 'api'))
 })
 
 await t.test("behind a trusted load balancer, ranges apply to the client's address", async (t) => {

@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
+import { latencyBoundsMs } from '../../../src/core/metrics/series.ts'
+import { parseBackendName, routerNameOf } from '../../../src/core/proxy/names.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { alertTimers } from '../../../src/core/records/keyspace.ts'
 import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
@@ -176,3 +178,68 @@ t.test('a drain shows its age, and is a problem after an hour without progress',
   await cli('compose stop')
   t.notMatch(await cli('status'), /^ {2}the drain/m)
 })
+
+/** Each container in a proxy's routes gets five requests a second. `fails` gets the number of its revision, from 0. */
+function sendRequests(cluster: SimulatedCluster, fails: (revision: number) => boolean): void {
+  const revisions = new Set<string>()
+  for (const machine of cluster.machines) {
+    const counts = new Map<string, number>()
+    let lastMs = machine.wallMs
+    machine.proxy.metricsOf = () => {
+      const added = Math.round((machine.wallMs - lastMs) / 200)
+      lastMs = machine.wallMs
+      const { services } = JSON.parse(machine.proxy.routesText!).http as {
+        services: Record<string, { loadBalancer: { servers: object[] } }>
+      }
+      for (const [name, { loadBalancer }] of Object.entries(services)) {
+        const backend = parseBackendName(name)
+        if (backend === undefined) continue
+        const code = fails([...revisions.add(backend.revision)].indexOf(backend.revision))
+          ? 500
+          : 200
+        for (const [kind, id] of Object.entries({ service: name, router: routerNameOf(backend) })) {
+          const series = `traefik_${kind}_request_duration_seconds_PART{code="${code}",${kind}="${id}@file"}`
+          counts.set(series, (counts.get(series) ?? 0) + added * loadBalancer.servers.length)
+        }
+      }
+      const parts = [...latencyBoundsMs.map(() => 'bucket'), 'bucket', 'sum']
+      return [...counts]
+        .flatMap(([series, count]) =>
+          parts.map((part) => `${series.replace('PART', part)} ${count}\n`),
+        )
+        .join('')
+    }
+    machine.recordsMetrics = true
+    machine.crash()
+    machine.start()
+  }
+}
+
+t.test(
+  'requests are listed, stop a bad version, raise an alert, and scale a service',
+  async (t) => {
+    const { cluster, cli, up, sent, restartLeader } = await start(t, 1)
+    const shop = (version: number, update = {}) => ({
+      web: {
+        ...site('shop'),
+        environment: { version },
+        deploy: { replicas: 3, update_config: update },
+      },
+    })
+    await up('shop', shop(0))
+    sendRequests(cluster, (revision) => revision > 0)
+    await cluster.runFor(90_000)
+    t.match(await cli('hosts'), /^shop.test +15\/s +100% .*\nshop-web +15\/s /m)
+    t.match(await up('shop', shop(1)), /\(100 %\) with 5xx, and the old one 0 of [^]*exit code 1/)
+    await cluster.runFor(55_000)
+    t.match(sent('JangadaHostErrors'), [/^firing critical: shop-web .*shop.test/])
+    restartLeader()
+    await cluster.runFor(60_000)
+    t.equal(sent('JangadaHostErrors').length, 1, 'a new leader does not resolve it')
+    t.match(await cli('hosts'), /^shop.test +1[45]\/s +67% +0% +0% +33% /m)
+    t.match(await up('shop', shop(2, { 'x-check-error-rate': false })), 'exit code 0')
+    await cli('service autoscale set shop/web --max 5 --requests 3')
+    await cluster.runFor(30_000)
+    t.match(await cli('hosts'), /shop-web +5 /)
+  },
+)

@@ -524,6 +524,10 @@ await t.test('certificates', async (t) => {
     certificates: [{ name: 'localhost' }],
   })
   t.match(await api.call('listHosts'), { hosts: [{ host: 'shop.test' }] })
+  t.same(await api.call('listRequests'), { requests: [] })
+  const noRequests = { series: { requestsPerSecond: [null] } }
+  t.match(await api.call('getHostRequests', { path: ['shop.test'] }), noRequests)
+  t.match(await api.call('getServiceRequests', { path: ['shop.service'] }), noRequests)
   await api.call('listOperations')
   await api.call('deleteCertificate', { path: ['localhost'] })
 })

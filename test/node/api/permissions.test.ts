@@ -409,8 +409,6 @@ const monitorPaths = [
   '/v1/status',
   '/v1/units',
   '/v1/units/:name/metrics/history',
-  '/v1/hosts/:host/requests/history',
-  '/v1/services/:name/requests/history',
   '/v1/usage',
   '/v1/version',
   '/v1/what-if/summary',

@@ -4,8 +4,9 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import type { HostOwner } from '../../../base/network/proxy.ts'
-import { figureNames, type RequestSubject } from '../../../core/metrics/requests.ts'
+import { figureNames, figuresOf, type RequestSubject } from '../../../core/metrics/requests.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
+import { routesIn } from '../../../core/proxy/host-records.ts'
 import { ownerNameOf } from '../../../core/proxy/names.ts'
 import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -21,7 +22,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { HistoryScope } from '../../metrics/messages.ts'
 import type { ApiContext } from '../context.ts'
-import { namedSchema, list, map, number, string, time } from '../fields.ts'
+import { list, map, namedSchema, number, oneOf, string, time } from '../fields.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { nullable, plainText } from '../responses.ts'
 import { requireAccess, type Permissions } from '../../workloads/permissions.ts'
@@ -73,9 +74,27 @@ const loadsResponseSchema = namedSchema(
   },
 )
 
+const requestsResponseSchema = namedSchema('RequestsResponse', 'The requests of the last minute.', {
+  requests: list(
+    namedSchema('RequestsRow', 'The mean rates of a host name or a service.', {
+      kind: oneOf(['host', 'service'], "A host name also counts the proxy's own responses."),
+      name: string('The host name or the service.'),
+      requestsPerSecond: number('All responses.'),
+      status2xxPerSecond: number('Successes.'),
+      status3xxPerSecond: number('Redirects.'),
+      status4xxPerSecond: number('Client errors.'),
+      status5xxPerSecond: number('Server errors.'),
+      latencyP50Ms: nullable(number('An estimate of the median; null without requests.')),
+      latencyP95Ms: nullable(number('The same for the 95th percentile.')),
+    }),
+    'Empty without a leader, or if no proxy has been measured.',
+  ),
+})
+
 export const metricsRoutes = (context: ApiContext): Route[] => [
   ...historyRoutes(context),
   ...requestRoutes(context),
+  requestRatesRoute(context),
   route({
     method: 'GET',
     url: '/v1/metrics/loads',
@@ -163,7 +182,7 @@ function historyRoutes(context: ApiContext): Route[] {
 }
 
 function requestRoutes(context: ApiContext): Route[] {
-  const shared = { method: 'GET', access: 'monitor', allowsLimitedTokens: true } as const
+  const shared = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
   const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
   const read = (scope: RequestSubject, rangeSeconds: number) =>
     context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
@@ -195,6 +214,52 @@ function requestRoutes(context: ApiContext): Route[] {
   ]
 }
 
+const requestRatesRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/v1/requests',
+    access: 'read',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'listRequests',
+      summary: 'The rate, status classes and latency of each host name and its services',
+      responses: { 200: requestsResponseSchema },
+    },
+    handler: async ({ caller }) => {
+      const subjects = await visibleSubjects(context, permissionsOf(caller))
+      const all = await context.metricsHistory.requestRates(subjects)
+      const requests = subjects.flatMap((subject, at) => {
+        const rates = all[at]
+        const name = subject.kind === 'host' ? subject.host : subject.service
+        return rates ? { kind: subject.kind, name, ...figuresOf(rates) } : []
+      })
+      return { requests }
+    },
+  })
+
+/** Host names come first. */
+async function visibleSubjects(
+  context: ApiContext,
+  { limits = {} }: Permissions,
+): Promise<readonly RequestSubject[]> {
+  const records = (await listRecords(timeSlicedReader(context), hosts, 'local')).map(
+    ({ value }) => value,
+  )
+  const services = new Set(
+    records
+      .flatMap(routesIn)
+      .filter(({ redirect }) => redirect === undefined)
+      .map(({ service }) => service),
+  )
+  const subjects: RequestSubject[] = []
+  for (const record of records)
+    if (coversOwner(limits, record))
+      subjects.push({ kind: 'host', owner: ownerNameOf(record), host: record.host })
+  for (const service of services)
+    if (coversInstances(limits, service)) subjects.push({ kind: 'service', service })
+  return subjects
+}
+
 /** All services of a project share its host names. */
 const coversOwner = (limits: TokenLimits, { project, service }: HostOwner): boolean =>
   limits.project === undefined
@@ -203,14 +268,13 @@ const coversOwner = (limits: TokenLimits, { project, service }: HostOwner): bool
 
 /** To a limited caller, the name of another owner does not exist. */
 async function findHost(
-  { store }: ApiContext,
-  { limits = {} }: Permissions,
+  context: ApiContext,
+  permissions: Permissions,
   host: string,
 ): Promise<RequestSubject> {
-  const all = await listRecords(store, hosts, 'local')
-  const record = all.find(({ value }) => value.host === host)?.value
-  if (record !== undefined && coversOwner(limits, record))
-    return { kind: 'host', owner: ownerNameOf(record), host }
+  const visible = await visibleSubjects(context, permissions)
+  const found = visible.find((each) => each.kind === 'host' && each.host === host)
+  if (found !== undefined) return found
   throw new JangadaError('JGD_NOT_FOUND', 'no service has this host name', {
     hint: '"jangada hosts" lists them',
   })

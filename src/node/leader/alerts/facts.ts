@@ -192,6 +192,8 @@ export class FactSource {
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       services: this.#views.serviceStatuses.values,
       statusOf: (service) => this.#views.serviceStatuses.get(service)?.value,
+      requestsOf: (service) =>
+        this.#sources.metricsHistory.recentRequests({ kind: 'service', service }),
       volumes: volumeFactsOf({
         volumes: this.#views.volumes.values,
         sets: this.#views.sets.values,

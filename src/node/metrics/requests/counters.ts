@@ -33,7 +33,7 @@ export interface RequestCounter {
 export interface CountedRequests {
   /** Up to when the requests are counted, on the monotonic clock. */
   readonly atMs: number
-  /** A proxy has answered the last request for its metrics. */
+  /** The last update has counted the requests of a proxy, even if there were none. */
   readonly hasProxy: boolean
   readonly counters: ReadonlyMap<string, RequestCounter>
 }
@@ -68,9 +68,10 @@ export class RequestCounters {
       if (pages.length > 0 && !pages.some(({ containerId }) => containerId === id))
         this.#lastRead.delete(id)
     let hasProxy = false
+    let atMs = pages.length === 0 ? nowMs : this.#latest.atMs
     for (const { containerId, ...page } of pages) {
       if (page.kind !== 'response' || page.status !== 200) continue
-      hasProxy = true
+      atMs = nowMs
       const now = yield* parseProxyMetrics(page.body)
       // An earlier node has reported what an older proxy had counted by then.
       const before =
@@ -78,7 +79,6 @@ export class RequestCounters {
       this.#lastRead.set(containerId, now)
       yield* forEachYielding(responsesSince(before, now), (each) => this.#add(each, nowMs))
     }
-    const atMs = hasProxy || pages.length === 0 ? nowMs : this.#latest.atMs
     this.#latest = { atMs, hasProxy, counters: new Map(this.#counters) }
     return this.#latest
   }

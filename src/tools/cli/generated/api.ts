@@ -3683,6 +3683,34 @@ export interface RenewalResponse {
   certificatePem: string
 }
 
+/** The requests of the last minute. */
+export interface RequestsResponse {
+  /** Empty without a leader, or if no proxy has been measured. */
+  requests: readonly RequestsRow[]
+}
+
+/** The mean rates of a host name or a service. */
+export interface RequestsRow {
+  /** A host name also counts the proxy's own responses. */
+  kind: 'host' | 'service'
+  /** The host name or the service. */
+  name: string
+  /** All responses. */
+  requestsPerSecond: number
+  /** Successes. */
+  status2xxPerSecond: number
+  /** Redirects. */
+  status3xxPerSecond: number
+  /** Client errors. */
+  status4xxPerSecond: number
+  /** Server errors. */
+  status5xxPerSecond: number
+  /** An estimate of the median; null without requests. */
+  latencyP50Ms: number | null
+  /** The same for the 95th percentile. */
+  latencyP95Ms: number | null
+}
+
 export interface ReserveDhcpLeaseRequest {
   /**
    * Defaults to the client's current address.
@@ -6035,6 +6063,11 @@ export abstract class Operations {
       path: `/v1/services/${encodeURIComponent(name)}/requests/history`,
       query,
     })
+  }
+
+  /** The rate, status classes and latency of each host name and its services. */
+  listRequests(): Promise<RequestsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/requests` })
   }
 
   /** The latest CPU and memory usage of every ready machine. */

@@ -2,9 +2,10 @@ import { routeText } from '../../../base/network/proxy.ts'
 import { dayOf } from '../../../base/text/text.ts'
 import type { HostRow } from '../../../node/api/network/hosts.ts'
 import { defineCommand } from '../command.ts'
+import type { RequestsRow } from '../generated/api.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printList } from '../output.ts'
+import { type Column, printList, printTable } from '../output.ts'
 
 const colours = { up: 'green', starting: 'yellow', stopped: 'dim', down: 'red' } as const
 
@@ -27,6 +28,29 @@ function stateText({ state, cause, redirect }: HostRow): string {
   return redirect === undefined ? state : `${state}: redirects to ${redirect}`
 }
 
+const twoDigits = (value: number): number =>
+  value < 10 ? Number(value.toPrecision(2)) : Math.round(value)
+
+const shareText = (part: number, { requestsPerSecond }: RequestsRow): string =>
+  requestsPerSecond === 0 ? '-' : `${twoDigits((100 * part) / requestsPerSecond)}%`
+
+const latencyText = (ms: number | null): string => (ms === null ? '-' : `${twoDigits(ms)}ms`)
+
+const requestColumns: readonly Column<RequestsRow>[] = [
+  { name: 'last minute', cell: ({ name }) => name },
+  { name: 'requests', cell: (row) => `${twoDigits(row.requestsPerSecond)}/s` },
+  { name: '2xx', cell: (row) => shareText(row.status2xxPerSecond, row) },
+  { name: '3xx', cell: (row) => shareText(row.status3xxPerSecond, row) },
+  { name: '4xx', cell: (row) => shareText(row.status4xxPerSecond, row) },
+  {
+    name: '5xx',
+    cell: (row) => shareText(row.status5xxPerSecond, row),
+    colour: (row) => (row.status5xxPerSecond > 0 ? 'red' : undefined),
+  },
+  { name: 'median', cell: (row) => latencyText(row.latencyP50Ms) },
+  { name: 'p95', cell: (row) => latencyText(row.latencyP95Ms) },
+]
+
 export const outageLines = (row: HostRow): string[] => [
   `${routeText(row)} is ${stateText(row)}`,
   ...(row.next === undefined ? [] : [`  next: ${row.next}`]),
@@ -34,13 +58,24 @@ export const outageLines = (row: HostRow): string[] => [
 
 export const hosts = defineCommand({
   command: 'hosts',
-  describe: 'List host names, their state and their certificates',
+  describe: 'List host names, their state, certificates and requests',
   builder: (yargs) =>
     yargs
       .options(tableOptions)
       .example('$0 hosts --full', 'Also show why a certificate is missing'),
   handler: async (args) => {
-    const response = await openNode(args).listHosts()
-    printList(args, response, columns, response.hosts, 'no service has a host name')
+    const node = openNode(args)
+    const response = await node.listHosts()
+    const { requests } = response.stale ? { requests: [] } : await node.listRequests()
+    printList(
+      args,
+      { ...response, requests },
+      columns,
+      response.hosts,
+      'no service has a host name',
+    )
+    if (args.json || args.fields !== undefined || requests.length === 0) return
+    args.environment.printLines([''])
+    printTable(args, requestColumns, requests)
   },
 })

@@ -1,0 +1,26 @@
+/**
+ * A shop for `site-health`. Every page asks the service `db`, and is a 500 without it. So is `/cart` in a version whose name
+ * begins with `broken`. `/alive` asks nothing.
+ *
+ *     node health-app.ts VERSION
+ */
+import { createServer, get } from 'node:http'
+
+const [version = ''] = process.argv.slice(2)
+
+const hasDatabase = (): Promise<boolean> =>
+  new Promise((resolve) => {
+    const options = { agent: false, signal: AbortSignal.timeout(3000) }
+    get('http://db/', options, (response) => resolve(Boolean(response.resume()))).on('error', () =>
+      resolve(false),
+    )
+  })
+
+const server = createServer(async ({ url }, response) => {
+  const isBroken = url === '/cart' && version.startsWith('broken')
+  const works = url === '/alive' || (!isBroken && (await hasDatabase()))
+  response.writeHead(works ? 200 : 500).end(version)
+})
+// Like a real application, it takes a moment to start.
+setTimeout(() => server.listen(8000), version === 'slow' ? 4000 : 0)
+process.on('SIGTERM', () => server.close())
