@@ -46,6 +46,7 @@ import { systemNameServer } from '../platform/overlay/name-server.ts'
 import { networkNotifier } from '../platform/notifier.ts'
 import { networkUrlReader } from '../platform/http/url-reader.ts'
 import { systemPower } from '../platform/host/power.ts'
+import { directoryAccessLogFiles } from '../platform/files/access-log-files.ts'
 import { directorySecretFiles } from '../platform/files/secret-files.ts'
 import { kernelEntropy } from '../platform/crypto/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host/host.ts'
@@ -290,6 +291,7 @@ export class RunningNode {
       kernelNetwork: systemKernelNetwork(stateDirectory),
       secretFiles: directorySecretFiles(path.join(runtimeDirectory, 'secrets')),
       proxyFiles: directorySecretFiles(path.join(runtimeDirectory, 'proxy-routes'), '/', 0o755),
+      accessLogFiles: directoryAccessLogFiles(path.join(runtimeDirectory, 'access-log')),
       stateDiskSpace: () => readDiskSpace(stateDirectory),
       hasBootSlot: () => this.#hasBootSlot,
       proposedBmc: () => this.#proposedBmc,

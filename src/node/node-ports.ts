@@ -35,6 +35,7 @@ export type AgentPorts = Pick<
   | 'kernelNetwork'
   | 'secretFiles'
   | 'proxyFiles'
+  | 'accessLogFiles'
   | 'stateDiskSpace'
   | 'hasBootSlot'
   | 'dhcpSubnets'

@@ -113,7 +113,14 @@ async function startParts(context: PartContext, parts: Parts): Promise<void> {
   const agent = createAgent(context, parts)
   state.agent = agent
   agent.start()
-  parts.logs.start({ disk, metrics, signal, runs: agent.runs, machineName: agentPorts.facts.name })
+  parts.logs.start({
+    disk,
+    metrics,
+    signal,
+    runs: agent.runs,
+    accessLogFiles: agentPorts.accessLogFiles,
+    machineName: agentPorts.facts.name,
+  })
 
   state.api = openApi(context, parts, agent)
   await state.api

@@ -214,6 +214,15 @@ const proxyReload = defineBenchmark({
   },
 })
 
+const proxyRequests = defineBenchmark({
+  sizes: { rounds: { full: 31, smoke: 1 } },
+  paths: { baseline: 'BINARY' },
+  async run(options, progress) {
+    const { benchProxyRequests } = await import('./proxy-requests.ts')
+    return resultFromFigures(await benchProxyRequests(options, progress))
+  },
+})
+
 const networks = defineBenchmark({
   sizes: {
     rounds: { full: 15, smoke: 1 },
@@ -374,6 +383,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     ports,
     https,
     'proxy-reload': proxyReload,
+    'proxy-requests': proxyRequests,
     networks,
     jobs,
     volumes,

@@ -67,6 +67,7 @@ import type { Clock } from '../../src/ports/clock.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'
 import type { VoterTarget } from './shape.ts'
 import { SimulatedBlobDirectories } from './ports/engine/blob-directories.ts'
+import { SimulatedAccessLogFiles } from './ports/access-log-files.ts'
 
 /** The time after which systemd restarts a process that has ended by itself. */
 const restartAfterMs = 500
@@ -138,6 +139,7 @@ export class SimulatedMachine {
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
   readonly blobDirectories = new SimulatedBlobDirectories()
+  readonly accessLogFiles = new SimulatedAccessLogFiles()
   readonly proxyFiles = new SimulatedSecretFiles()
   readonly proxy = new SimulatedProxy(this.proxyFiles)
   /** This machine's view of the server that the `syslog` setting names. */
@@ -425,6 +427,7 @@ export class SimulatedMachine {
       syslog: this.syslog,
       socketServer: this.socketServer,
       secretFiles: this.secretFiles,
+      accessLogFiles: this.accessLogFiles,
       proxyFiles: this.proxyFiles,
       resultDirectories: this.engine.resultDirectories,
       endpoints,
@@ -484,6 +487,7 @@ export class SimulatedMachine {
     this.systemd.powerOff()
     this.secretFiles.clear()
     this.proxyFiles.clear()
+    this.accessLogFiles.clear()
     this.overlay.tables = undefined
     this.overlay.networks = undefined
     this.floating.addresses.clear()

@@ -37,6 +37,7 @@ import type { UrlReader } from '../../src/ports/network/url-reader.ts'
 import type { Power } from '../../src/ports/host/power.ts'
 import type { ProgramManager } from '../../src/ports/host/program.ts'
 import type { ResultDirectories } from '../../src/ports/files/result-directories.ts'
+import type { AccessLogFiles } from '../../src/ports/files/access-log-files.ts'
 import type { SecretFiles } from '../../src/ports/files/secret-files.ts'
 import type { Syslog } from '../../src/ports/network/syslog.ts'
 import { untilTickMs } from '../../src/ports/clock.ts'
@@ -91,6 +92,7 @@ export interface ProcessOptions {
   readonly volumes: Volumes
   readonly volumeStore: VolumeStore
   readonly secretFiles: SecretFiles
+  readonly accessLogFiles: AccessLogFiles
   readonly proxyFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
   readonly blobDirectories: BlobDirectories
@@ -364,6 +366,7 @@ export class SimulatedProcess {
       kernelNetwork: this.#options.overlay,
       secretFiles,
       proxyFiles,
+      accessLogFiles: this.#options.accessLogFiles,
       foreignDhcpServer,
       dhcpSubnets,
       proposedBmc,

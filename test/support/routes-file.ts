@@ -13,6 +13,6 @@ export function serversIn(text: string | undefined, host: string): string[] | un
   return Object.entries(services)
     .filter(([name]) => parseBackendName(name)?.host === host)
     .flatMap(([, { loadBalancer }]) => loadBalancer?.servers ?? [])
-    .map(({ url }) => url.replace(/^\w+:\/\//, ''))
+    .map(({ url }) => url.replaceAll(/^\w+:\/\/|#.*/g, ''))
     .toSorted()
 }

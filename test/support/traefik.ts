@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'node:tls'
+import { accessLogFile } from '../../src/core/proxy/access-log.ts'
 import {
   proxyUnitFile,
   routesFile,
@@ -50,6 +51,7 @@ export async function startTraefik() {
   const options = unitFile
     .slice(unitFile.indexOf(testedProxyImage))
     .replace(routesFile.directory, directory)
+    .replace(accessLogFile.directory, directory)
     .replace('address=:8443', `address=127.0.0.1:${port}`)
     .replaceAll(/address=\S*:808\d\b/g, 'address=127.0.0.1:0')
     .match(/--\S+/g)

@@ -31,6 +31,10 @@ export interface ProxySettings {
 export const urlOfHost = (host: string, { https }: ProxySettings['ports']): string =>
   `https://${host}${https === 443 ? '' : `:${https}`}`
 
+/** A request for logs names an access log by its URL, which cannot be the name of a unit. Undefined for other words. */
+export const hostOfUrl = (word: string): string | undefined =>
+  /^https?:\/\/([\w*.-]+)(?::\d+)?\/?$/.exec(word)?.[1]?.toLowerCase()
+
 /** A host name belongs to a project, whose services may share it, or to a service outside all projects. */
 export interface HostOwner {
   readonly service: string

@@ -6,6 +6,7 @@ import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/
 import { eachMachine } from '../../base/units/placement-rules.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
+import { accessLogFileBytesMax, accessLogOptions, fragmentOf } from './access-log.ts'
 import { backendNameOf, routerNameOf } from './names.ts'
 import { type Route, routesOf } from './routes.ts'
 
@@ -28,13 +29,15 @@ function isOlder(version: string, other: string): boolean {
   return false
 }
 
-/**
- * PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. An older
- * one does not start with the option, so only an image whose tag shows its version gets it.
- */
-function aliasHeaderOptions(image: string): readonly string[] {
+/** Traefik does not start with an unknown option, so only an image whose tag shows its version gets a newer one. */
+function isAtLeast(image: string, wanted: string): boolean {
   const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]
-  if (version === undefined || isOlder(version, '3.7.12')) return []
+  return version !== undefined && !isOlder(version, wanted)
+}
+
+/** PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. */
+function aliasHeaderOptions(image: string): readonly string[] {
+  if (!isAtLeast(image, '3.7.12')) return []
   return ['http', 'https', 'health'].map(
     (name) => `--entrypoints.${name}.http.aliasheadersstrategy=delete`,
   )
@@ -44,6 +47,7 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
   const words = [
     `--user ${proxyUser}:${proxyUser} --read-only --cap-drop ALL --security-opt no-new-privileges`,
     `--health-cmd "wget -qO- http://${healthAddress}/ping" --health-interval 3s`,
+    `--ulimit fsize=${accessLogFileBytesMax}`,
     image,
     '--entrypoints.http.address=:8080',
     `--entrypoints.http.http.redirections.entrypoint.to=:${ports.https}`,
@@ -62,6 +66,9 @@ export function proxyUnitFile({ image, ports, machines }: ProxySettings): string
     '--providers.providersthrottleduration=100ms',
     '--serverstransport.forwardingtimeouts.dialtimeout=2s',
     '--global.checknewversion=false --log.level=INFO --log.nocolor',
+    ...accessLogOptions,
+    // Readers never get a query string, even if the file has it.
+    ...(isAtLeast(image, '3.7.2') ? ['--accesslog.fields.queryparameters.defaultmode=drop'] : []),
   ]
   return `[Unit]
 Description=The proxy that serves the host names of the cluster
@@ -120,7 +127,9 @@ function servicesOf(route: Route): Record<string, object> {
   const weighted = { services: backends.map(([name, { length }]) => ({ name, weight: length })) }
   const services: Record<string, object> = { [routerNameOf(route)]: { weighted } }
   for (const [name, servers] of backends)
-    services[name] = serviceWith(servers.map(({ endpoint, port }) => `${endpoint.address}:${port}`))
+    services[name] = serviceWith(
+      servers.map(({ endpoint, port }) => `${endpoint.address}:${port}${fragmentOf(endpoint)}`),
+    )
   return services
 }
 

@@ -18,6 +18,7 @@ import type { FloatingDevice } from '../../ports/network/floating-addresses.ts'
 import type { KernelNetwork } from '../../ports/network/kernel-network.ts'
 import type { OverlayDevice } from '../../ports/network/overlay.ts'
 import type { ResultDirectories } from '../../ports/files/result-directories.ts'
+import type { AccessLogFiles } from '../../ports/files/access-log-files.ts'
 import type { SecretFiles } from '../../ports/files/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { HeartbeatTransport } from './status/heartbeat.ts'
@@ -112,6 +113,7 @@ export interface AgentOptions
   readonly fetchCertificate: ProxyRoutesOptions['fetchCertificate']
   /** The file of the managed proxy, which mounts its whole directory. */
   readonly proxyFiles: SecretFiles
+  readonly accessLogFiles: AccessLogFiles
   /** This node's port for plain HTTP. */
   readonly plainPort: number
   readonly jobReports: JobReports

@@ -806,6 +806,7 @@ export class Agent {
     const { addresses, jobInstances } = this.#resources
     addresses.setStates(this.#reports.states)
     if (containers) addresses.proxyRoutes.setUnits([...unitStates.keys()])
+    if (containers) addresses.accessLog.setUnits([...unitStates.keys()], this.runs.list())
     for (const action of result.actions) actionRunner.carryOut(action)
     if (containers) jobInstances.update(desired, containers, result.history, reported)
     if (hasChanged) this.#reportLoop.sendSoon()

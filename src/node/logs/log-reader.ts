@@ -3,6 +3,7 @@
  * merges their lines by time. If a machine fails, the response gets a notice, and the request does not fail.
  */
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { hostOfUrl } from '../../base/network/proxy.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { sizeOfLine } from '../../base/logs/output-lines.ts'
 import { mergeByTime } from '../../core/logs/merge.ts'
@@ -58,8 +59,8 @@ export interface ReaderContext extends LogsContext {
 }
 
 /**
- * Checks the request, and resolves with its records, in batches. Rejects with JGD_UNIT_UNKNOWN, JGD_TOO_LARGE or
- * JGD_BAD_REQUEST. The records end when `signal` aborts.
+ * Checks the request, and resolves with its records, in batches. Rejects with JGD_UNIT_UNKNOWN, JGD_NOT_FOUND,
+ * JGD_TOO_LARGE or JGD_BAD_REQUEST. The records end when `signal` aborts.
  */
 export async function openLogs(
   context: ReaderContext,
@@ -73,21 +74,22 @@ export async function openLogs(
   const units = await selection.list()
   const unmatched = selection.unmatched(units.map(({ name }) => name))
   const unknown = unmatched.find((word) => !follow || !isPattern(word))
-  if (unknown !== undefined) {
-    const message = isPattern(unknown)
-      ? `no unit matches ${unknown}`
-      : `unit ${unknown} does not exist`
-    throw new JangadaError('JGD_UNIT_UNKNOWN', message, {
-      hint: 'to list the names: jangada ps --all',
-      details: { unit: unknown },
-    })
-  }
+  if (unknown !== undefined) throw unknownError(unknown)
   const shared = { ...context, filter, select, tail, previous, startedMs, signal }
   const waiting = unmatched.map((word) => notice('waiting', `no unit matches ${word} yet`))
   return new LogReader(shared, query, selection).records(units, [
     ...waiting,
     ...endedRowNotices(units),
   ])
+}
+
+function unknownError(word: string): JangadaError {
+  const hint = 'to list the names: jangada ps --all'
+  const host = hostOfUrl(word)
+  if (host !== undefined)
+    return new JangadaError('JGD_NOT_FOUND', `no service has the host name ${host}`, { hint })
+  const message = isPattern(word) ? `no unit matches ${word}` : `unit ${word} does not exist`
+  return new JangadaError('JGD_UNIT_UNKNOWN', message, { hint, details: { unit: word } })
 }
 
 function endedRowNotices(units: readonly SelectedUnit[]): LogNotice[] {
@@ -183,10 +185,11 @@ class LogReader {
   }
 
   #unplacedNotices(units: readonly SelectedUnit[], placed: readonly LogSource[]): LogNotice[] {
-    return units.flatMap(({ name, record }) => {
-      if (record === undefined) return []
+    return units.flatMap(({ name, record, accessLog }) => {
+      if (record === undefined && accessLog === undefined) return []
       if (!this.#selection.names.has(name) || placed.some(({ unit }) => unit === name)) return []
       const where = this.#query.machine === undefined ? 'on no machine' : 'not on that machine'
+      if (accessLog !== undefined) return notice('waiting', `the proxy is ${where} now`, name)
       return notice('waiting', `${name} is ${where} now; see "jangada why ${name}"`, name)
     })
   }
@@ -208,11 +211,12 @@ class LogReader {
     const key = `${id}/${unit.name}`
     if (machine === undefined || !mayReadMachine(machine) || this.#sources.has(key))
       return undefined
-    const source = new LogSource(this.#context, unit.name, machine, unit.generationMin)
+    const source = new LogSource(this.#context, unit, machine)
     // Starts of job instances are announced only if the query names them, because a pattern may match a million
     // instances.
     const isInstance = unit.record === undefined || unitFileOf(unit.record).job !== undefined
-    source.announcesRuns = this.#selection.names.has(source.unit) || !isInstance
+    const isNamed = this.#selection.names.has(source.unit) && unit.accessLog === undefined
+    source.announcesRuns = isNamed || !isInstance
     if (!this.#activate(source)) return undefined
     this.#sources.set(key, source)
     if (this.#sources.size <= 2 * sourcesMax) return source
@@ -267,7 +271,9 @@ class LogReader {
     name,
     record,
     interruptedOn,
+    accessLog,
   }: SelectedUnit): Promise<readonly string[]> {
+    if (accessLog !== undefined) return []
     const crash = await readLocalRecord(this.#context.store, crashes, name)
     const failed = crash?.value.failures.at(-1)?.machine
     return [record?.ended?.machine, failed, ...interruptedOn].filter(

@@ -1,7 +1,7 @@
 /** The items of the response to `GET /v1/logs`. */
 import * as Type from 'typebox'
 
-const unit = Type.String({ description: 'The name of the unit.' })
+const unit = Type.String({ description: 'The name of the unit, or the URL of an access log.' })
 const machine = Type.String({ description: 'The id of the machine.' })
 const machineName = Type.String({ description: 'The name of the machine.' })
 

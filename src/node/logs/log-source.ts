@@ -16,6 +16,7 @@ import {
 } from '../../base/logs/output-lines.ts'
 import { setNewest } from '../../base/collections/set-newest.ts'
 import { cutText } from '../../base/text/text.ts'
+import type { AccessLogId } from '../../core/proxy/access-log.ts'
 import { machines } from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -30,6 +31,7 @@ import {
   type LogAccess,
   type LogBatch,
   positionsMax,
+  type ReadRequest,
   tailMax,
 } from './messages.ts'
 
@@ -75,6 +77,18 @@ const noBacklog: Backlog = { lines: [], notices: [] }
 /** Passes records on. Resolves when the reader can take more. */
 export type Emit = (records: readonly (LogLine | LogNotice)[]) => Promise<void>
 
+/** A unit, or the access log of a host name. */
+export interface LogSubject {
+  /** For an access log, its URL. */
+  readonly name: string
+  /**
+   * The create revision of the unit or its job. Output is tagged with a generation: the create revision of its
+   * placement. Output with a generation below this value belongs to an earlier unit of the same name.
+   */
+  readonly generationMin: number
+  readonly accessLog?: AccessLogId
+}
+
 export class LogSource {
   readonly unit: string
   readonly machine: MachineRecord
@@ -83,6 +97,8 @@ export class LogSource {
   readonly #context: SourceContext
   /** The unit's create revision. Runs of a lower generation belong to a destroyed unit of the same name. */
   readonly #generationMin: number
+  /** The part of each request that says what to read. */
+  readonly #wanted: Pick<ReadRequest, 'unit' | 'accessLog'>
   /** The runs that were read, each with the last line that was passed on or filtered out. */
   readonly #runs = new Map<string, LinePosition | undefined>()
   /** Why the output cannot be read from the machine; undefined while reading works. */
@@ -101,7 +117,9 @@ export class LogSource {
   /** Ends the current call of `logs.follow`. */
   #call = new AbortController()
 
-  constructor(context: SourceContext, unit: string, machine: MachineRecord, generationMin: number) {
+  constructor(context: SourceContext, subject: LogSubject, machine: MachineRecord) {
+    const { name: unit, generationMin, accessLog } = subject
+    this.#wanted = { unit, ...(accessLog && { accessLog }) }
     this.#context = context
     this.unit = unit
     this.machine = machine
@@ -129,7 +147,8 @@ export class LogSource {
   async readBacklog(sizeMax: number, onProgress: () => void): Promise<Backlog> {
     const { logs, clock, filter, tail, previous, signal } = this.#context
     const { unit } = this
-    const request = { unit, filter, tail, sizeMax, previous, generationMin: this.#generationMin }
+    const generationMin = this.#generationMin
+    const request = { ...this.#wanted, filter, tail, sizeMax, previous, generationMin }
     const hanging = new AbortController()
     let timer = clock.after(idleTimeoutMs, () => hanging.abort())
     const found = new LastLines(tail, sizeMax)
@@ -235,7 +254,7 @@ export class LogSource {
     if (whyDown !== undefined) return whyDown
     const positions = [...this.#runs].flatMap(([run, last]) => (last ? { run, ...last } : []))
     const startedAgoMs = clock.monotonicMs() - startedMs
-    const request = { unit: this.unit, filter, positions, startedAgoMs, endsWhenStopped }
+    const request = { ...this.#wanted, filter, positions, startedAgoMs, endsWhenStopped }
     const signal = AbortSignal.any([this.#context.signal, abort])
     for await (const batch of logs.follow(this.machine.id, request, signal)) {
       const notices = this.#noticesBefore(batch)

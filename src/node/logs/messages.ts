@@ -48,8 +48,12 @@ const filterSchema = Type.Object({
 })
 export type LineFilter = Readonly<Type.Static<typeof filterSchema>>
 
+/** If set, this access log is read, and `unit` is only its URL. */
+const accessLog = Type.Optional(Type.Object({ host: name, owner: Type.Optional(name) }))
+
 const readSchema = Type.Object({
   unit: name,
+  accessLog,
   filter: filterSchema,
   /** How many of the last lines to return, counted after filtering. */
   tail: Type.Integer({ minimum: 0, maximum: tailMax }),
@@ -63,6 +67,7 @@ export type ReadRequest = Readonly<Type.Static<typeof readSchema>>
 
 const followSchema = Type.Object({
   unit: name,
+  accessLog,
   filter: filterSchema,
   /** For each run, the last line that the reader has received. */
   positions: Type.Array(Type.Object({ run: name, ...position }), { maxItems: positionsMax }),

@@ -10,6 +10,7 @@ import { clusterSettings, placements } from '../../core/records/keyspace.ts'
 import type { MachineSummary } from '../../core/records/summaries.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import type { Clock } from '../../ports/clock.ts'
+import type { AccessLogFiles } from '../../ports/files/access-log-files.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
@@ -24,6 +25,7 @@ import type { Sent, StreamingCall } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler, handleStreaming } from '../wire/handlers.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
+import { accessLogRuns } from './access-log.ts'
 import { CopySender } from './copy-sender.ts'
 import { CopyStore, decodeCopy } from './copy-store.ts'
 import { followLocalLogs, type LocalLogsContext, readLocalLogs } from './local-logs.ts'
@@ -80,6 +82,7 @@ export interface NodeLogsOptions {
 /** The parts that exist once the agent has started. */
 export interface StartedNode {
   readonly runs: LocalRuns
+  readonly accessLogFiles: AccessLogFiles
   readonly machineName: string
   /** The state directory. */
   readonly disk: Disk
@@ -161,13 +164,13 @@ export class NodeLogs implements LogAccess {
 
   read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#withReaderLimit(readLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(readLocalLogs(this.#local(request), request, signal))
       : this.#stream(machine, readLogsCall, request, signal)
   }
 
   follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#withReaderLimit(followLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(followLocalLogs(this.#local(request), request, signal))
       : this.#stream(machine, followLogsCall, request, signal)
   }
 
@@ -189,9 +192,12 @@ export class NodeLogs implements LogAccess {
     return decodeCopy(bytes)
   }
 
-  #local(): LocalLogsContext {
-    if (this.#node !== undefined) return { runs: this.#node.runs, clock: this.#options.clock }
-    throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+  #local(request: ReadRequest | FollowRequest): LocalLogsContext {
+    if (this.#node === undefined) throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+    const { clock } = this.#options
+    const { runs, accessLogFiles: files } = this.#node
+    const id = request.accessLog
+    return { clock, runs: id === undefined ? runs : accessLogRuns({ id, files, clock }, request) }
   }
 
   async *#withReaderLimit(batches: AsyncIterable<LogBatch>): AsyncGenerator<LogBatch> {

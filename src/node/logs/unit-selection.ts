@@ -1,9 +1,14 @@
-/** Finds the units that a log request selects and their placements. Also checks whether a unit will run again. */
+/**
+ * Finds the units that a log request selects and their placements. Also checks whether a unit will run again. An access
+ * log counts as a unit that is placed wherever a proxy is.
+ */
 import { JangadaError } from '../../base/errors.ts'
 import { globMatcher } from '../../base/text/glob.ts'
 import type { Revision } from '../../base/ids.ts'
 import { lastItems } from '../../base/logs/output-lines.ts'
 import { filterYielding } from '../../base/concurrency/parts.ts'
+import { hostOfUrl, isProxyUnit } from '../../base/network/proxy.ts'
+import type { AccessLogId } from '../../core/proxy/access-log.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
 import { jobInterruptions, jobs, placements, units } from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
@@ -13,7 +18,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { follow, listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
-import type { LogsContext } from './log-source.ts'
+import type { LogsContext, LogSubject } from './log-source.ts'
 import { sourcesMax } from './messages.ts'
 import { timeSlicedReader } from '../cluster-state/record-access.ts'
 import { readUnit } from '../cluster-state/units.ts'
@@ -23,10 +28,12 @@ const patternsMax = 16
 /** `restart` stops a unit and then launches it. A unit that stays stopped for this long is not being restarted. */
 const stoppedMs = 10_000
 
-export const isPattern = (word: string): boolean => /[*?[]/.test(word)
+const isUrl = (word: string): boolean => hostOfUrl(word) !== undefined
+
+export const isPattern = (word: string): boolean => /[*?[]/.test(word) && !isUrl(word)
 
 export interface SelectionOptions {
-  /** Full names of units, and shell patterns for them. */
+  /** Full names of units, shell patterns for them, and the URLs of host names. */
   readonly words: readonly string[]
   /** If set, only the logs of the machine with this id are read. */
   readonly machine: string | undefined
@@ -34,16 +41,12 @@ export interface SelectionOptions {
   readonly mayRead: (name: string, record?: UnitRecord) => boolean
   /** Whether the client may read all instances of the job. */
   readonly mayReadJob: (job: JobRecord) => boolean
+  /** The requests for a host name that the client may read now. Undefined if there are none, or no service has the name. */
+  readonly findAccessLog: (host: string) => Promise<AccessLogId | undefined>
 }
 
-export interface SelectedUnit {
-  readonly name: string
-  /**
-   * The create revision of the unit or its job. Output is tagged with a generation: the create revision of its
-   * placement. Output with a generation below this value belongs to an earlier unit of the same name.
-   */
-  readonly generationMin: number
-  /** Undefined for a job instance that has ended. */
+export interface SelectedUnit extends LogSubject {
+  /** Undefined for a job instance that has ended, and for an access log. */
   readonly record: UnitRecord | undefined
   /** For a job instance that has ended: the machines that failed while it ran there. */
   readonly interruptedOn: readonly string[]
@@ -57,6 +60,8 @@ export const tooManySourcesError = (): JangadaError =>
 export class UnitSelection {
   /** The words that are not patterns. */
   readonly names: ReadonlySet<string>
+  /** The names that mean access logs. */
+  readonly #urls: readonly string[]
   readonly #context: LogsContext
   readonly #options: SelectionOptions
   /** Keyed by pattern. */
@@ -75,10 +80,12 @@ export class UnitSelection {
       throw new JangadaError('JGD_BAD_REQUEST', `a request has at most ${patternsMax} patterns`)
     }
     this.names = new Set(options.words).difference(new Set(patterns))
+    this.#urls = [...this.names].filter(isUrl)
     this.#matchers = new Map(patterns.map((pattern) => [pattern, requireMatcher(pattern)]))
     const isWanted = (key: string): boolean => {
       const [machine, unit] = placements.partsOf(key)
-      return machine === (options.machine ?? machine) && this.#matches(unit)
+      if (machine !== (options.machine ?? machine)) return false
+      return this.#matches(unit) || (this.#urls.length > 0 && isProxyUnit(unit))
     }
     this.#placements = new SelectedPlacements(isWanted, () => this.#onChange())
   }
@@ -88,8 +95,14 @@ export class UnitSelection {
   }
 
   /** Empty until `list` is called. May include units that the client is not allowed to read. */
-  get placements(): readonly PlacementRecord[] {
-    return this.#placements.values
+  get placements(): readonly Pick<PlacementRecord, 'unit' | 'machine' | 'ended'>[] {
+    const { values } = this.#placements
+    if (this.#urls.length === 0) return values
+    const proxies = values.filter(({ unit }) => isProxyUnit(unit))
+    return [
+      ...values.filter(({ unit }) => this.#matches(unit)),
+      ...this.#urls.flatMap((unit) => proxies.map(({ machine }) => ({ unit, machine }))),
+    ]
   }
 
   /** Reads the placements, and resolves with the units that may have output. Rejects with JGD_TOO_LARGE. */
@@ -111,8 +124,8 @@ export class UnitSelection {
     const wanted = await slices.runToEnd(filterYielding(all.items, isWanted))
     if (Math.max(wanted.length, this.placements.length) > sourcesMax) throw tooManySourcesError()
     const found: SelectedUnit[] = []
-    for (const { key } of wanted) {
-      const unit = await this.readUnit(units.partsOf(key)[0])
+    for (const name of [...wanted.map(({ key }) => units.partsOf(key)[0]), ...this.#urls]) {
+      const unit = await this.readUnit(name)
       if (unit !== undefined) found.push(unit)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
@@ -160,6 +173,12 @@ export class UnitSelection {
 
   /** Undefined for a unit that does not exist, or that the client is not allowed to read. */
   async readUnit(name: string): Promise<SelectedUnit | undefined> {
+    const host = hostOfUrl(name)
+    if (host !== undefined) {
+      const accessLog = await this.#options.findAccessLog(host)
+      if (accessLog === undefined) return undefined
+      return { name, accessLog, generationMin: 0, record: undefined, interruptedOn: [] }
+    }
     const unit = await readUnit(this.#context.store, name)
     if (unit === undefined || !this.#options.mayRead(name, unit.value)) return undefined
     return { name, generationMin: unit.createRevision, record: unit.value, interruptedOn: [] }
@@ -176,7 +195,9 @@ export class UnitSelection {
    * for which a unit has been stopped counts from the first call that sees it stopped.
    */
   async readEndReason(name: string): Promise<string | undefined> {
-    const unit = (await this.readUnit(name))?.record
+    const selected = await this.readUnit(name)
+    if (isUrl(name)) return selected === undefined ? `${name} was removed` : undefined
+    const unit = selected?.record
     if (unit === undefined) return `${name} was destroyed`
     // A global unit ends on each machine separately.
     const own = this.placements.filter((placement) => placement.unit === name)

@@ -38,6 +38,7 @@ import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
 import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 import { systemdText } from '../../support/unit-state.ts'
+import { SimulatedAccessLogFiles } from '../../sim/ports/access-log-files.ts'
 
 const jobReports = {
   send: async () => undefined,
@@ -164,6 +165,7 @@ export class AgentFixture {
       ...this.#voterCalls(),
       fetchSecret: (request) => this.fetchSecret(request),
       secretFiles: this.secretFiles,
+      accessLogFiles: new SimulatedAccessLogFiles(),
       proxyFiles: new SimulatedSecretFiles(),
       fetchCertificate: () => Promise.reject(new Error('no voter')),
       plainPort: 7380,

@@ -24,6 +24,7 @@ import { ownId } from './fixture.ts'
 import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
 import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
+import { SimulatedAccessLogFiles } from '../../sim/ports/access-log-files.ts'
 
 const facts: AgentOptions['facts'] = {
   name: 'n1',
@@ -82,6 +83,7 @@ export const realAgent = (
       isNeeded: async () => false,
       mayStart: async () => true,
     },
+    accessLogFiles: new SimulatedAccessLogFiles(),
     proxyFiles: directorySecretFiles('/run/jangada/proxy-routes', `/proc/${initPid}/root`),
     fetchCertificate: () => Promise.reject(new Error('no voter')),
     plainPort: 7380,

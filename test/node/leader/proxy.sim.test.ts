@@ -14,6 +14,7 @@ import { timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { request, startUnit, unitFile, unitsOn } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
+import { entry } from '../../support/access-log.ts'
 import { callApi } from '../../support/call-api.ts'
 import { testEnvironment } from '../../tools/cli/fixture.ts'
 import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
@@ -61,6 +62,7 @@ async function start(t: Test, shape: { machines: number; workers?: number } = { 
       ...simulatedEnvironment(cluster),
       stdout: print,
       stderr: print,
+      stdoutBytes: async (bytes) => print(Buffer.from(bytes).toString()),
       projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
     } as CliEnvironment)
     return { code, text }
@@ -79,6 +81,47 @@ async function start(t: Test, shape: { machines: number; workers?: number } = { 
   }
   return { cluster, cli, up, proxies, until, untilServed, check }
 }
+
+t.test("logs merges the proxies' requests, and follows them until the name is gone", async (t) => {
+  const { cluster, cli, up, proxies, until, untilServed } = await start(t)
+  await up('shop', { web: web(['shop.test:8000']) })
+  t.ok(await untilServed('shop.test', 2))
+  const serve = (number: number): void => {
+    const text = entry('shop', 'shop.test', `/${number}`, { Duration: number * 1e6 })
+    proxies()[number % 2]?.accessLogFiles.append(text)
+  }
+  const paths = ({ text }: { text: string }) => text.match(/(?<=^m\d \| \S+ GET shop.test)\S+/gm)
+  for (const number of [1, 2, 3, 4]) serve(number)
+  t.same(paths(await cli('logs https://shop.test/')), ['/1', '/2', '/3', '/4'])
+  t.match((await cli('logs shop.test')).text, 'jangada logs https://shop.test')
+  t.match((await cli('logs https://blog.test')).text, 'no service has the host name blog.test')
+  t.match((await cli('logs https://shop.test/cart')).text, 'choose a path with --grep')
+
+  const url = '/v1/logs?unit=https://shop.test&follow&tail=0'
+  const asked = cluster.machines[0]!
+  let followed = ''
+  const follow = async (): Promise<void> => {
+    const call = { method: 'GET', url, client: cluster.rootOn(asked) }
+    const { chunks = [] } = await callApi(asked.process!.server!.api, call)
+    for await (const chunk of chunks) followed += Buffer.from(chunk).toString()
+    followed += 'end'
+  }
+  follow().catch((error: unknown) => cluster.failWith(error))
+  await cluster.runFor(1000)
+  for (const number of [5, 6]) {
+    serve(number)
+    await cluster.runFor(1000)
+  }
+  await cli('compose down')
+  t.ok(await until(() => followed.endsWith('end') && proxies().length === 0))
+  t.same(followed.match(/shop.test\/\d|"code":"\w+"/g), [
+    'shop.test/5',
+    'shop.test/6',
+    '"code":"ended"',
+  ])
+  await cluster.runFor(5000)
+  for (const { accessLogFiles } of cluster.machines) t.same(await accessLogFiles.list(), [])
+})
 
 t.test('the proxy comes with the first host name, and goes with the last', async (t) => {
   const { cluster, cli, up, proxies, until, untilServed } = await start(t)

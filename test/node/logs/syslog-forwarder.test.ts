@@ -10,6 +10,7 @@ import { noMetrics } from '../../sim/ports/logs-and-metrics.ts'
 import { SimulatedSyslog } from '../../sim/ports/syslog.ts'
 import { AgentFixture, cluster, ownId } from '../agent/fixture.ts'
 import { silentLog } from '../api/fixture.ts'
+import { SimulatedAccessLogFiles } from '../../sim/ports/access-log-files.ts'
 
 async function startMachine() {
   const fixture = new AgentFixture()
@@ -38,6 +39,7 @@ async function startMachine() {
   fixture.agent.start()
   logs.start({
     runs: fixture.agent.runs,
+    accessLogFiles: new SimulatedAccessLogFiles(),
     machineName: 'n1',
     disk: new SimulatedDisk(fixture.random.fork()).mount(),
     metrics,

@@ -37,6 +37,7 @@ import { ConnectionResets } from './connection-resets.ts'
 import { LocalNetworks } from './local-networks.ts'
 import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
+import { AccessLogRotation, type AccessLogRotationOptions } from '../logs/access-log-rotation.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
 
 /**
@@ -57,8 +58,10 @@ export interface UnitAddressesOptions
       MachineOverlayOptions,
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
-    Pick<LocalProxiesOptions, 'containers' | 'lastContainerList'>,
+    Pick<LocalProxiesOptions, 'lastContainerList'>,
+    Pick<AccessLogRotationOptions, 'accessLogFiles'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
+  readonly containers: LocalProxiesOptions['containers'] & AccessLogRotationOptions['containers']
   readonly disk: Disk
   readonly entropy: Entropy
   readonly networks: Networks
@@ -66,6 +69,7 @@ export interface UnitAddressesOptions
 }
 
 export class UnitAddresses {
+  readonly accessLog: AccessLogRotation
   readonly proxyRoutes: ProxyRoutes
   readonly localProxies: LocalProxies
   readonly machineOverlay: MachineOverlay
@@ -121,6 +125,7 @@ export class UnitAddresses {
       },
     })
     this.localProxies = new LocalProxies(options)
+    this.accessLog = new AccessLogRotation(options)
     this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
     this.machineOverlay = new MachineOverlay({
       ...options,
@@ -224,7 +229,8 @@ export class UnitAddresses {
         EndpointsConfig: { [network.Name]: { IPAMConfig: { IPv4Address: address } } },
       },
     }
-    return this.proxyRoutes.addToContainer(attached, unit)
+    const routed = await this.proxyRoutes.addToContainer(attached, unit)
+    return this.accessLog.addToContainer(routed, unit)
   }
 
   /**

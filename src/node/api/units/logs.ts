@@ -6,8 +6,13 @@ import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { packLines } from '../../../base/logs/packed-lines.ts'
-import { machines } from '../../../core/records/keyspace.ts'
+import { hostOfUrl } from '../../../base/network/proxy.ts'
+import type { AccessLogId } from '../../../core/proxy/access-log.ts'
+import { ownerNameOf } from '../../../core/proxy/names.ts'
+import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { coversInstances } from '../../../core/trust/token-limits.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type LogQuery, openLogs } from '../../logs/log-reader.ts'
 import {
@@ -48,7 +53,8 @@ const logsQuery = Type.Object({
   unit: Type.Array(Type.String({ minLength: 1, maxLength: 256 }), {
     minItems: 1,
     maxItems: 256,
-    description: 'The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.',
+    description:
+      'The full name of a unit, a shell pattern such as `web-*`, or `https://HOST` for the access log of a host name. It may be repeated.',
   }),
   machine: Type.Optional(
     Type.String({ description: 'The id or name of the only machine to read.' }),
@@ -153,6 +159,22 @@ export function logRoutes(context: ApiContext): Route[] {
   ]
 }
 
+/** A limited token must cover all that the name's owner runs, and does not get the requests of other owners. */
+async function readableAccessLog(
+  store: ApiContext['store'],
+  { limits }: Permissions,
+  host: string,
+): Promise<AccessLogId | undefined> {
+  const record = (await readLocalRecord(store, hosts, host))?.value
+  if (record === undefined) return undefined
+  if (limits === undefined) return { host }
+  if (limits.project !== record.project) return undefined
+  const owner = ownerNameOf(record)
+  return record.project !== undefined || coversInstances(limits, owner)
+    ? { host, owner }
+    : undefined
+}
+
 /** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or the errors of `findMachine`. */
 export async function toLogQuery(
   { store }: ApiContext,
@@ -162,7 +184,16 @@ export async function toLogQuery(
   if (follow && (previous || until !== undefined)) {
     throw badRequest(`follow and ${previous ? 'previous' : 'until'} exclude each other`)
   }
-  for (const word of unit) if (!isPattern(word)) requireAccess(permissions, word)
+  const findAccessLog = (host: string) => readableAccessLog(store, permissions, host)
+  for (const word of unit.filter((each) => !isPattern(each))) {
+    const host = hostOfUrl(word)
+    if (host === undefined) requireAccess(permissions, word)
+    else if (permissions.limits !== undefined && (await findAccessLog(host)) === undefined) {
+      throw new JangadaError('JGD_FORBIDDEN', `you have no access to the requests for ${host}`, {
+        hint: 'use a token for the project that has this host name',
+      })
+    }
+  }
   const mayReadMachine = (record: MachineRecord): boolean => hasMachineAccess(permissions, record)
   const findId = async (text: string): Promise<string> => {
     const all = (await listRecords(store, machines, 'local')).map(({ value }) => value)
@@ -183,5 +214,6 @@ export async function toLogQuery(
     mayRead: (name, record) => hasAccess(permissions, name, record),
     mayReadJob: (job) => hasJobAccess(permissions, job.name, job),
     mayReadMachine,
+    findAccessLog,
   }
 }

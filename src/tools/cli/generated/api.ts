@@ -2167,7 +2167,7 @@ export interface LogLine {
   kind: 'line'
   /** When the line was printed: ms since 1970 on its machine, with a fraction. */
   atMs: number
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit: string
   /** The id of the machine. */
   machine: string
@@ -2182,7 +2182,7 @@ export interface LogLine {
 export interface LogLines {
   kind: 'lines'
   origins: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The id of the machine. */
     machine: string
@@ -2204,7 +2204,7 @@ export interface LogNotice {
   code: 'missing' | 'resumed' | 'started' | 'ended' | 'waiting'
   /** A sentence for people. */
   message: string
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit?: string
 }
 
@@ -2215,7 +2215,7 @@ export interface LogStart {
   kind: 'start'
   /** Where the units are placed now. Lines may also come from other machines. */
   placements: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The name of the machine. */
     machineName: string
@@ -6463,7 +6463,7 @@ export abstract class Operations {
   readLogs(
     query: Loose<{
       /**
-       * The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.
+       * The full name of a unit, a shell pattern such as `web-*`, or `https://HOST` for the access log of a host name. It may be repeated.
        * @maxItems 256
        * @minItems 1
        */

@@ -1,4 +1,5 @@
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { hostOfUrl } from '../../../base/network/proxy.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
@@ -43,6 +44,7 @@ export const logs = defineCommand({
         ["$0 logs -f 'hello@*'", 'All instances, including future ones'],
         ['$0 logs web db --since 1h --grep error', ''],
         ['$0 logs --previous web', 'Why did it restart?'],
+        ['$0 logs https://example.com', 'The access log of a host name'],
       ])
       .epilogue(
         'Works from every machine of the cluster. Lines are merged by time. If a machine is down, a copy of its ' +
@@ -54,9 +56,7 @@ export const logs = defineCommand({
     if (follow === true && (previous === true || args.until !== undefined)) {
       throw usageError(`--follow and --${previous ? 'previous' : 'until'} exclude each other`)
     }
-    const words = await translateNames(openNode(args), args.units, { service: 'instances' })
-    // A template never runs, so its name selects all its instances.
-    const unit = fullNames(words).map((name) => name.replace(/@(\.\w+)$/, '@*$1'))
+    const unit = await subjectsOf(openNode(args), args.units)
     if (unit.length > namesMax) {
       throw usageError(`at most ${namesMax} units may be named`, "use a pattern such as 'web@*'")
     }
@@ -81,18 +81,35 @@ export const logs = defineCommand({
       hasTimestamps: args.timestamps,
       toJson: args.json ? (record) => record : undefined,
     }).catch(async (error: unknown) => {
-      throw await withJobHint(openNode(args), error)
+      throw await withHint(openNode(args), error)
     })
   },
 })
 
+/** Resolves with the full names of the units, and the URLs of the access logs. */
+async function subjectsOf(node: NodeClient, words: readonly string[]): Promise<string[]> {
+  const urls = words.filter((word) => word.includes('://'))
+  const invalid = urls.find((url) => hostOfUrl(url) === undefined)
+  if (invalid !== undefined)
+    throw usageError(`${invalid} does not have the form https://HOST`, 'choose a path with --grep')
+  const others = words.filter((word) => !urls.includes(word))
+  const names = fullNames(await translateNames(node, others, { service: 'instances' }))
+  // A template never runs, so its name selects all its instances.
+  return [...names.map((name) => name.replace(/@(\.\w+)$/, '@*$1')), ...urls]
+}
+
 /**
  * If the unknown unit belongs to a job, adds a hint to use `job results`. A job's unit is removed when it has finished
- * its rows of the parameter table, and its output is then in the job's results.
+ * its rows of the parameter table, and its output is then in the job's results. A name with a dot may mean a host name.
  */
-async function withJobHint(node: NodeClient, error: unknown) {
+async function withHint(node: NodeClient, error: unknown) {
   if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return error
   const { unit = '' } = (error.details ?? {}) as { readonly unit?: string }
+  const [, host] = /^([\w*.-]+\.[a-z]+)\.service$/.exec(unit) ?? []
+  if (host !== undefined) {
+    const hint = `${error.hint}. For the access log of a host name: jangada logs https://${host}`
+    return new JangadaError(error.code, error.message, { hint })
+  }
   const [, name] = /^(\w[\w.-]*)@/.exec(unit) ?? []
   if (name === undefined || !(await node.getJob(name).catch(() => undefined))) return error
   return new JangadaError(error.code, error.message, {
@@ -106,7 +123,9 @@ async function withJobHint(node: NodeClient, error: unknown) {
  */
 const labels =
   (words: readonly string[]): LogFormat['labelOf'] =>
-  ({ unit, machineName }, placed) =>
-    words.length === 1 && !words.some(isPattern) && placed.length <= 1
-      ? undefined
-      : `${containerNameOf(unit)} ${machineName}`
+  ({ unit, machineName }, placed) => {
+    // Each line of an access log has its host name.
+    if (hostOfUrl(unit) !== undefined) return machineName
+    if (words.length === 1 && !words.some(isPattern) && placed.length <= 1) return undefined
+    return `${containerNameOf(unit)} ${machineName}`
+  }

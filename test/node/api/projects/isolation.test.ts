@@ -3,21 +3,29 @@
  * judged by what the engines and the leader would do with the stored files, not by the code that checks permissions.
  */
 import assert from 'node:assert/strict'
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { globMatches } from '../../../../src/base/text/glob.ts'
 import { jobDefaults } from '../../../../src/base/units/jobs.ts'
 import { serviceNameOf } from '../../../../src/base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../../src/base/units/services.ts'
-import { jobs, jobStatuses, units, volumes } from '../../../../src/core/records/keyspace.ts'
+import { hosts, jobs, jobStatuses, units, volumes } from '../../../../src/core/records/keyspace.ts'
 import { containerFor } from '../../../../src/core/units/container.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import { networksOf, volumesOf } from '../../../../src/core/units/privileged-settings.ts'
 import { sampleInstance } from '../../../../src/node/workloads/jobs/decisions.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
+import { accessLogRuns } from '../../../../src/node/logs/access-log.ts'
+import { readLocalLogs } from '../../../../src/node/logs/local-logs.ts'
+import type { LogAccess } from '../../../../src/node/logs/messages.ts'
+import { systemClock } from '../../../../src/platform/clock.ts'
+import { SimulatedAccessLogFiles } from '../../../sim/ports/access-log-files.ts'
+import { entry } from '../../../support/access-log.ts'
+import { fixedLogs } from '../../../support/fixed-logs.ts'
 import fc from '../../../support/fast-check.ts'
-import { ids, type Node } from '../fixture.ts'
+import { ids, type Node, placement } from '../fixture.ts'
 import {
   type Client,
+  clientFor,
   deploy,
   emptyCluster,
   runSuffix,
@@ -244,4 +252,62 @@ t.test('nothing that the token for a project deploys reaches its neighbours', as
   await fc.assert(property, { numRuns: 500, includeErrorInReport: true })
   t.ok(before.length > 15, 'the neighbours have records')
   t.ok(outcomes.accepted > 30 && outcomes.refused > 30, JSON.stringify(outcomes))
+})
+
+/** A cluster whose proxy has written `files`. Each client's key is the owner that its token is for. */
+async function clusterWithAccessLog(t: Test, files: SimulatedAccessLogFiles) {
+  const clock = systemClock()
+  const read: LogAccess['read'] = (_machine, request, signal) => {
+    assert.ok(request.accessLog, "the proxy's own output is not read")
+    const runs = accessLogRuns({ id: request.accessLog, files, clock }, request)
+    return readLocalLogs({ runs, clock }, request, signal)
+  }
+  const { node, ci } = await emptyCluster(t, { logs: { ...fixedLogs(), read } })
+  node.store.put(placement('jangada-proxy@1.service', ids.n1))
+  const clients = {
+    shop: ci,
+    'shop.service': await clientFor(node, { units: ['shop*'] }),
+    nobody: await clientFor(node, { machines: { disk: ['ssd'] } }),
+  }
+  return { node, clients }
+}
+
+t.test('a token reads only its own requests, however host names change hands', async (t) => {
+  const files = new SimulatedAccessLogFiles()
+  const { node, clients } = await clusterWithAccessLog(t, files)
+  const claim = fc.record({
+    owner: oneOf('shop', 'shop', 'shop-admin', 'shop_eu', 'shop.service', 'blog.service'),
+    host: oneOf('a.test', 'b.a.test', '*.a.test'),
+  })
+  const property = fc.asyncProperty(fc.array(claim, { minLength: 6 }), async (claims) => {
+    files.clear()
+    await files.begin(1)
+    for (const [at, { owner, host }] of claims.entries()) {
+      const isProject = !owner.includes('.')
+      const by = isProject
+        ? { project: owner, service: `${owner}-web@.service` }
+        : { service: owner }
+      node.store.put(hosts.put({ v: 1, host, ...by }, host))
+      files.append(entry(owner, host, `/request-${at}`))
+    }
+    for (const [host, ofHost] of Map.groupBy(claims, (each) => each.host)) {
+      for (const [name, { ask }] of Object.entries(clients)) {
+        const { status, text } = await ask('GET', `/v1/logs?tail=100&unit=https://${host}`)
+        const isOwner = ofHost.at(-1)?.owner === name
+        const own = ofHost.filter(({ owner }) => isOwner && owner === name)
+        assert.equal(status, isOwner ? 200 : 403)
+        assert.deepEqual(
+          text.match(/request-\d+/g) ?? [],
+          own.map((each) => `request-${claims.indexOf(each)}`),
+        )
+      }
+    }
+  })
+  await fc.assert(property, { numRuns: 30, includeErrorInReport: true })
+  for (const [word, status] of Object.entries({
+    'https://free.test': 403,
+    'https://*': 403,
+    'http*': 404,
+  }))
+    t.equal((await clients.shop.ask('GET', `/v1/logs?unit=${word}`)).status, status, word)
 })

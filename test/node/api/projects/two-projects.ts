@@ -50,9 +50,12 @@ export async function clientFor(node: Node, limits: object): Promise<Client> {
 }
 
 /** A cluster without units. `ci` has the token for `shop`. */
-export async function emptyCluster(t: Test): Promise<{ node: Node; ci: Client }> {
+export async function emptyCluster(
+  t: Test,
+  changes: Parameters<typeof makeNode>[0] = {},
+): Promise<{ node: Node; ci: Client }> {
   const blobs = { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 }
-  const node = startRollouts(t, await makeNode({ blobs }))
+  const node = startRollouts(t, await makeNode({ blobs, ...changes }))
   node.store.put(machine(ids.n1, 'n1'))
   return { node, ci: await clientFor(node, { project: 'shop' }) }
 }

@@ -823,7 +823,9 @@ export class SimulatedEngine implements Containers {
    */
   #diesFrom(container: SimulatedContainer, signal: string): boolean {
     const { HostConfig, Cmd = [] } = container.spec
-    return signal === 'SIGKILL' || HostConfig?.Init === true || isProxy(Cmd)
+    return (
+      signal === 'SIGKILL' || HostConfig?.Init === true || (isProxy(Cmd) && signal !== 'SIGUSR1')
+    )
   }
 
   #end(container: SimulatedContainer, exitCode: number, reportsEvent: boolean): void {
