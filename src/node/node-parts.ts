@@ -131,6 +131,7 @@ export function leaderPartsOf({ engine }: PartContext, parts: Parts): LeaderPart
     askMachine: parts.machineCalls.ask,
     jobs: parts.jobs,
     autoscaling: parts.autoscaling,
+    metricsHistory: parts.metrics.history,
     power: {
       machinePower: parts.power,
       askBmc: parts.bmcs.ask,
@@ -173,6 +174,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
     memberId: () => core.memberId,
     leadershipLossesMs: () => core.memberStore?.member.leadershipLossesMs ?? [],
     fetchSecret: (request) => core.fetchSecret(request),
+    fetchLogin: (request) => core.fetchLogin(request),
     fetchCertificate: (name) => core.fetchCertificate(name),
     plainPort: webPort,
     caKeyHash: () => crypto.issuerKeyHashes(context.state.identity.certificatePem)[0],

@@ -111,6 +111,7 @@ export interface AgentOptions
   readonly fetchSecret: UnitSecretsOptions['fetchSecret']
   readonly secretFiles: SecretFiles
   readonly fetchCertificate: ProxyRoutesOptions['fetchCertificate']
+  readonly fetchLogin: ProxyRoutesOptions['fetchLogin']
   /** The file of the managed proxy, which mounts its whole directory. */
   readonly proxyFiles: SecretFiles
   readonly accessLogFiles: AccessLogFiles

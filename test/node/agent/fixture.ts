@@ -167,6 +167,7 @@ export class AgentFixture {
       secretFiles: this.secretFiles,
       accessLogFiles: new SimulatedAccessLogFiles(),
       proxyFiles: new SimulatedSecretFiles(),
+      fetchLogin: () => Promise.reject(new Error('no voter')),
       fetchCertificate: () => Promise.reject(new Error('no voter')),
       plainPort: 7380,
       resultDirectories: this.engine.resultDirectories,

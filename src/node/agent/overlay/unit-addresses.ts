@@ -60,7 +60,7 @@ export interface UnitAddressesOptions
     >,
     Pick<LocalProxiesOptions, 'lastContainerList'>,
     Pick<AccessLogRotationOptions, 'accessLogFiles'>,
-    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
+    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
   readonly containers: LocalProxiesOptions['containers'] & AccessLogRotationOptions['containers']
   readonly disk: Disk
   readonly entropy: Entropy
