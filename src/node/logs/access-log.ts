@@ -2,6 +2,7 @@
  * Presents this machine's requests for one host name as a run, so that they are read like a unit's output. The agent
  * does not list this run, so it is neither copied nor forwarded.
  */
+import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
 import { type AccessLogId, entriesOf, lineOfEntry } from '../../core/proxy/access-log.ts'
@@ -17,9 +18,20 @@ const pollMs = 200
 const newline = 10
 const decoder = new TextDecoder()
 
+export type ReadableFiles = Pick<AccessLogFiles, 'list' | 'read'>
+
+/** However many readers there are, a turn of the event loop parses one chunk, and Raft's log finds a free thread. */
+export function oneCallAtATime(files: ReadableFiles): ReadableFiles {
+  const limit = new ConcurrencyLimit(1)
+  return {
+    list: () => limit.run(() => files.list()),
+    read: (...args) => limit.run(() => files.read(...args)),
+  }
+}
+
 interface AccessLog {
   readonly id: AccessLogId
-  readonly files: AccessLogFiles
+  readonly files: ReadableFiles
   readonly clock: Clock
 }
 

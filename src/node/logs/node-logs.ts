@@ -10,7 +10,6 @@ import { clusterSettings, placements } from '../../core/records/keyspace.ts'
 import type { MachineSummary } from '../../core/records/summaries.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { AccessLogFiles } from '../../ports/files/access-log-files.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
@@ -25,7 +24,7 @@ import type { Sent, StreamingCall } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler, handleStreaming } from '../wire/handlers.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
-import { accessLogRuns } from './access-log.ts'
+import { accessLogRuns, oneCallAtATime, type ReadableFiles } from './access-log.ts'
 import { CopySender } from './copy-sender.ts'
 import { CopyStore, decodeCopy } from './copy-store.ts'
 import { followLocalLogs, type LocalLogsContext, readLocalLogs } from './local-logs.ts'
@@ -82,7 +81,7 @@ export interface NodeLogsOptions {
 /** The parts that exist once the agent has started. */
 export interface StartedNode {
   readonly runs: LocalRuns
-  readonly accessLogFiles: AccessLogFiles
+  readonly accessLogFiles: ReadableFiles
   readonly machineName: string
   /** The state directory. */
   readonly disk: Disk
@@ -122,7 +121,7 @@ export class NodeLogs implements LogAccess {
 
   /** Begins to copy and to forward the output of this machine. */
   start(node: StartedNode): void {
-    this.#node = node
+    this.#node = { ...node, accessLogFiles: oneCallAtATime(node.accessLogFiles) }
     const { runs, signal } = node
     const { core } = this.#options
     const statusOf = (machine: string) => core.machine(machine)?.status

@@ -12,6 +12,16 @@ import { AgentFixture, cluster, ownId } from '../agent/fixture.ts'
 import { silentLog } from '../api/fixture.ts'
 import { SimulatedAccessLogFiles } from '../../sim/ports/access-log-files.ts'
 
+const settings = {
+  v: 1,
+  clusterId: cluster,
+  createdMs: 0,
+  featureLevel: 1,
+  voters: 3,
+  admission: 'auto',
+  status: 'full',
+} as const
+
 async function startMachine() {
   const fixture = new AgentFixture()
   const { store, time, engine } = fixture
@@ -59,15 +69,6 @@ async function startMachine() {
       await time.runFor(3000)
     },
     set: async (syslog: string | undefined): Promise<void> => {
-      const settings = {
-        v: 1,
-        clusterId: cluster,
-        createdMs: 0,
-        featureLevel: 1,
-        voters: 3,
-        admission: 'auto',
-        status: 'full',
-      } as const
       store.put(clusterSettings.put({ ...settings, ...(syslog && { syslog }) }, 'cluster'))
       await time.runFor(3000)
     },

@@ -22,7 +22,7 @@ import { SimulatedAccessLogFiles } from '../../../sim/ports/access-log-files.ts'
 import { entry } from '../../../support/access-log.ts'
 import { fixedLogs } from '../../../support/fixed-logs.ts'
 import fc from '../../../support/fast-check.ts'
-import { ids, type Node, placement } from '../fixture.ts'
+import { ids, type Node, placement as putPlacement } from '../fixture.ts'
 import {
   type Client,
   clientFor,
@@ -283,7 +283,7 @@ async function clusterWithAccessLog(t: Test, files: SimulatedAccessLogFiles) {
     return readLocalLogs({ runs, clock }, request, signal)
   }
   const { node, ci } = await emptyCluster(t, { logs: { ...fixedLogs(), read } })
-  node.store.put(placement('jangada-proxy@1.service', ids.n1))
+  node.store.put(putPlacement('jangada-proxy@1.service', ids.n1))
   const clients = {
     shop: ci,
     'shop.service': await clientFor(node, { units: ['shop*'] }),
