@@ -73,10 +73,11 @@ export class RequestCounters {
       if (page.kind !== 'response' || page.status !== 200) continue
       atMs = nowMs
       const now = yield* parseProxyMetrics(page.body)
-      // An earlier node has reported what an older proxy had counted by then.
-      const before =
-        this.#lastRead.get(containerId) ?? (now.startedMs < this.#createdMs ? now : undefined)
+      const before = this.#lastRead.get(containerId)
       this.#lastRead.set(containerId, now)
+      // An earlier node has reported what an older proxy had counted by then.
+      if (before === undefined && now.startedMs < this.#createdMs) continue
+      hasProxy = true
       yield* forEachYielding(responsesSince(before, now), (each) => this.#add(each, nowMs))
     }
     this.#latest = { atMs, hasProxy, counters: new Map(this.#counters) }
