@@ -8,10 +8,16 @@ import { globMatches } from '../../../../src/base/text/glob.ts'
 import { jobDefaults } from '../../../../src/base/units/jobs.ts'
 import { serviceNameOf } from '../../../../src/base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../../src/base/units/services.ts'
+import {
+  noRequests,
+  type RequestSubject,
+  rowNameOf,
+} from '../../../../src/core/metrics/requests.ts'
 import { hosts, jobs, jobStatuses, units, volumes } from '../../../../src/core/records/keyspace.ts'
 import { containerFor } from '../../../../src/core/units/container.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import { networksOf, volumesOf } from '../../../../src/core/units/privileged-settings.ts'
+import type { MetricsHistory } from '../../../../src/node/metrics/history-keeper.ts'
 import { sampleInstance } from '../../../../src/node/workloads/jobs/decisions.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { accessLogRuns } from '../../../../src/node/logs/access-log.ts'
@@ -282,19 +288,31 @@ async function clusterWithAccessLog(t: Test, files: SimulatedAccessLogFiles) {
     const runs = accessLogRuns({ id: request.accessLog, files, clock }, request)
     return readLocalLogs({ runs, clock }, request, signal)
   }
-  const { node, ci } = await emptyCluster(t, { logs: { ...fixedLogs(), read } })
+  const readRows: string[] = []
+  const metricsHistory: MetricsHistory = {
+    machineLoads: async () => ({ atMs: null, machines: [] }),
+    read: async ({ scope }) => {
+      readRows.push(rowNameOf(scope as RequestSubject))
+      return { startMs: 0, stepMs: 10_000, series: {} }
+    },
+    requestRates: async (subjects) => {
+      readRows.push(...subjects.map(rowNameOf))
+      return subjects.map(() => noRequests)
+    },
+  }
+  const { node, ci } = await emptyCluster(t, { logs: { ...fixedLogs(), read }, metricsHistory })
   node.store.put(putPlacement('jangada-proxy@1.service', ids.n1))
   const clients = {
     shop: ci,
     'shop.service': await clientFor(node, { units: ['shop*'] }),
     nobody: await clientFor(node, { machines: { disk: ['ssd'] } }),
   }
-  return { node, clients }
+  return { node, clients, readRows }
 }
 
 t.test('a token reads only its own requests, however host names change hands', async (t) => {
   const files = new SimulatedAccessLogFiles()
-  const { node, clients } = await clusterWithAccessLog(t, files)
+  const { node, clients, readRows } = await clusterWithAccessLog(t, files)
   const claim = fc.record({
     owner: oneOf('shop', 'shop', 'shop-admin', 'shop_eu', 'shop.service', 'blog.service'),
     host: oneOf('a.test', 'b.a.test', '*.a.test'),
@@ -320,6 +338,17 @@ t.test('a token reads only its own requests, however host names change hands', a
           text.match(/request-\d+/g) ?? [],
           own.map((each) => `request-${claims.indexOf(each)}`),
         )
+        const graph = await ask('GET', `/v1/hosts/${host}/requests/history`)
+        assert.equal(graph.status, isOwner ? 200 : 404)
+        await ask('GET', '/v1/requests')
+        await ask('GET', '/v1/services/blog.service/requests/history')
+        for (const row of readRows.splice(0)) {
+          const isOwnService = name === 'shop.service' && /^shop\S*$/.test(row)
+          assert.ok(
+            row.startsWith(`${name} `) || isOwnService,
+            `${name} reads the metrics of ${row}`,
+          )
+        }
       }
     }
   })
