@@ -1,6 +1,6 @@
 /** `x-hosts` gives a service the host names under which the cluster's proxy serves it. */
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
-import { loginFormat, parseUsers } from '../proxy/logins.ts'
+import { loginFormat, parseUsers } from '../../base/network/logins.ts'
 import { parsePublish } from '../units/docker-values.ts'
 import { parseServiceHost, routeKeys } from '../units/sections/service-host.ts'
 import { readSecret } from './mounts.ts'

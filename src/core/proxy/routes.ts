@@ -10,7 +10,7 @@ import { isOwnedBy, isUnderPath, splitUrl, wildcardOver } from '../../base/netwo
 import type { HostRecord, HostRoute } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
 import { routesIn } from './host-records.ts'
-import { loginsOf } from './logins.ts'
+import { loginsOf } from '../../base/network/logins.ts'
 import { ownerNameOf, type RouteId } from './names.ts'
 
 /** A container, with the route as its own file has it. */

@@ -23,7 +23,7 @@ import { timeSlicedReader } from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { damagedError } from './manifests.ts'
-import { secretsAndLoginsOf } from '../../core/proxy/logins.ts'
+import { secretsAndLoginsOf } from '../../base/network/logins.ts'
 
 /** A record, or a user's key with its value in base64. */
 export type Saved = object | string

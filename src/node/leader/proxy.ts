@@ -33,7 +33,7 @@ import {
   routesIn,
   withRoutes,
 } from '../../core/proxy/host-records.ts'
-import { loginsOf } from '../../core/proxy/logins.ts'
+import { loginsOf } from '../../base/network/logins.ts'
 
 const writesMax = 100
 const writeBytesMax = 262_144

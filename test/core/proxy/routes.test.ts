@@ -1,5 +1,5 @@
 import t from 'tap'
-import { parseUsers } from '../../../src/core/proxy/logins.ts'
+import { parseUsers } from '../../../src/base/network/logins.ts'
 import { forwardedRouterNameOf, parseRouterName } from '../../../src/core/proxy/names.ts'
 import { findAuthServer, routesOf } from '../../../src/core/proxy/routes.ts'
 import { ana, ben, containerWith, hostRecordsOf } from '../../support/site-routes.ts'

@@ -18,7 +18,7 @@ import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 import { withAllFiles } from '../../cluster-state/units.ts'
-import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
+import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
 
 /**
  * The length of the largest secret in base64, which encodes three bytes as four characters. A longer text is refused

@@ -78,7 +78,7 @@ import { chooseRevision, type NewestImage, type RevisionRequest } from '../revis
 import { patternsOfServices } from '../../../core/trust/token-limits.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
 import { claimHosts } from '../hosts.ts'
-import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
+import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
 
 export interface Deployment {
   readonly project: string

@@ -11,7 +11,7 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits, withAllFiles } from '../../cluster-state/units.ts'
-import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
+import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
 
 /** The project's secrets that are not in `kept`, and that no job, schedule or unit uses. */
 export async function findUnusedSecrets(

@@ -69,7 +69,7 @@ import { listNames } from '../../../base/text/text.ts'
 import { eventUnitsMax } from '../../../core/records/schemas/event.ts'
 import { claimHosts, type HostClaims } from '../hosts.ts'
 import { requireUnambiguous, shortMachineIdsOf } from './short-machine-ids.ts'
-import { secretsAndLoginsOf } from '../../../core/proxy/logins.ts'
+import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 

@@ -1,5 +1,5 @@
 /** A login is a secret in the format of `htpasswd`. The proxies get it, and the unit that names it does not. */
-import type { OverlaySettings } from '../../base/network/overlay.ts'
+import type { OverlaySettings } from './overlay.ts'
 
 /** The cost of bcrypt is limited, because the proxy of all projects computes the hash for each request. */
 const userLine =
