@@ -72,6 +72,7 @@ import { hosts } from './network/hosts.ts'
 
 const service = defineGroup('service', 'List services, and manage their revisions and their size', [
   serviceLs,
+  hosts,
   history,
   rollback,
   pull,
@@ -130,7 +131,6 @@ const cluster = defineGroup('cluster', 'Configure, upgrade and repair the cluste
 export const commands: readonly CommandModule[] = [
   compose,
   ps,
-  hosts,
   status,
   logs,
   exec,

@@ -4,7 +4,6 @@ export const overview = `Usage: jangada COMMAND [OPTIONS]
 Every day
   compose      Deploy and manage the application of a Compose file
   ps           List services, their health and their addresses
-  hosts        List host names, their state and their certificates
   status       Show the state of the cluster, or of units
   logs         Print the output of containers
   exec         Run a command in a container
@@ -15,7 +14,7 @@ Unit files, as with fleetctl
   start, stop, restart, submit, load, unload, destroy, cat
 
 Applications: jangada NOUN VERB
-  service      ls, history, rollback, pull, autoscale
+  service      ls, hosts, history, rollback, pull, autoscale
   unit         ls, files, verify, plan, rebalance
   job          ls, show, start, wait, stop, results, rm, schedule, ...
   volume       ls, move, export, import, failover, cancel, forget

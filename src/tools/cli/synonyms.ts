@@ -9,6 +9,7 @@ import { commandName, readDefinition } from './completion/definitions.ts'
 /** First words that stand for other words. */
 const firstWords: ReadonlyMap<string, readonly string[]> = new Map([
   ['events', ['cluster', 'events']],
+  ['hosts', ['service', 'hosts']],
   ['version', ['cluster', 'version']],
   ['cert', ['secret', 'certificate']],
   ['certs', ['secret', 'certificates']],
