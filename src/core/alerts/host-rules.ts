@@ -3,8 +3,8 @@ import { sumOf } from '../../base/collections/sum.ts'
 import { routeText } from '../../base/network/proxy.ts'
 import { failedOf, meanOf, type RequestCounts, totalOf } from '../metrics/requests.ts'
 import { finestStepMs } from '../metrics/series.ts'
-import type { JudgedRoute } from '../proxy/health.ts'
-import { firstCauseOf } from '../rollout/first-cause.ts'
+import type { JudgedRoute } from '../../base/network/route-health.ts'
+import { firstCauseOf } from './first-cause.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
 /** A subject is a part of a key. */

@@ -12,7 +12,7 @@ import type { UserRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import type { VolumeFacts } from '../volumes/copies.ts'
-import type { JudgedRoute } from '../proxy/health.ts'
+import type { JudgedRoute } from '../../base/network/route-health.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */

@@ -2,7 +2,7 @@
 import { isStalled, isStuck } from '../../base/units/services.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Problem, AlertRule } from './rule.ts'
-import { firstCauseOf } from '../rollout/first-cause.ts'
+import { firstCauseOf } from './first-cause.ts'
 
 /**
  * A service in a crash loop is ready now and then, so it counts as failing for this long after each restart. This time

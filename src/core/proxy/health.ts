@@ -1,25 +1,18 @@
 /** Judges whether clients get an answer from a route. Alerts, commands and the dashboard all show this verdict. */
 import { isUnderPath, proxyService, splitUrl } from '../../base/network/proxy.ts'
 import { isStalled, isStuck } from '../../base/units/services.ts'
-import { type CauseFacts, type FirstCause, firstCauseOf } from '../rollout/first-cause.ts'
 import { findAuthServer, type Route } from './routes.ts'
-
-export const routeStates = ['up', 'starting', 'stopped', 'down'] as const
-
-export interface RouteHealth {
-  readonly state: (typeof routeStates)[number]
-  /** Only for `starting` and `down`. */
-  readonly cause?: FirstCause
-}
-
-export type JudgedRoute = Route & RouteHealth
+import type { FirstCause, RouteHealth } from '../../base/network/route-health.ts'
+import type { ServiceStatus } from '../records/schemas/service.ts'
 
 interface ProxyFacts {
   readonly hasReadyProxy: boolean
   readonly routesByHost: ReadonlyMap<string, readonly Route[]>
 }
 
-export interface RouteFacts extends CauseFacts, ProxyFacts {
+export interface RouteFacts extends ProxyFacts {
+  readonly statusOf: (service: string) => ServiceStatus | undefined
+  readonly causeOf: (service: string) => FirstCause | undefined
   /** The service was deployed only once, and has not taken the host name over from another one. */
   readonly isNew: (service: string) => boolean
 }
@@ -72,7 +65,7 @@ function isStopped(service: string, { statusOf }: RouteFacts): boolean {
 
 /** A first deployment may take its time, for example to pull images, until it fails or stalls. */
 function judgeService(service: string, isNew: boolean, facts: RouteFacts): Required<RouteHealth> {
-  const cause = firstCauseOf(service, facts) ?? {
+  const cause = facts.causeOf(service) ?? {
     service,
     text: `no container of ${service} takes the requests`,
     next: `jangada status ${service}`,

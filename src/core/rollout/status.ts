@@ -103,7 +103,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
   })
 }
 
-/** Adds the deadline, and the facts that `first-cause.ts` follows. */
+/** Adds the deadline, and the facts that `core/alerts/first-cause.ts` follows. */
 function withDetails(
   { service, units, wallMs }: StatusInput,
   replicas: Rows<JudgedReplica>,

@@ -1,8 +1,8 @@
 /** Reads from this node's copy what `core/proxy/health.ts` judges. */
 import { mapYielding } from '../../base/concurrency/parts.ts'
 import { isProxyUnit, proxyNetwork } from '../../base/network/proxy.ts'
-import { isServed, type JudgedRoute, judgeRoute } from '../../core/proxy/health.ts'
-import { routesOf } from '../../core/proxy/routes.ts'
+import { isServed, judgeRoute } from '../../core/proxy/health.ts'
+import { type Route, routesOf } from '../../core/proxy/routes.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Service } from '../../core/records/schemas/service.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -10,10 +10,12 @@ import { deploymentOf } from '../../core/rollout/history.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from './follow.ts'
 import { type StoreContext, timeSlicedReader } from './record-access.ts'
+import type { RouteHealth } from '../../base/network/route-health.ts'
+import { firstCauseOf } from '../../core/alerts/first-cause.ts'
 
 export async function readJudgedRoutes(
   context: Pick<StoreContext, 'store' | 'clock'>,
-): Promise<readonly JudgedRoute[]> {
+): Promise<readonly (Route & RouteHealth)[]> {
   const store = timeSlicedReader(context)
   const hosts = await listRecords(store, keyspace.hosts, 'local')
   if (hosts.length === 0) return []
@@ -35,12 +37,13 @@ export async function readJudgedRoutes(
   const machines = valuesOf(await listRecords(store, keyspace.machines, 'local'))
   const claimedAt = new Map(hosts.map((each) => [each.value.host, each.createRevision]))
   const statusOf = (service: string) => statuses.get(service)
+  const causeOf = (service: string) => firstCauseOf(service, { statusOf, machines })
   const judged = mapYielding(routes, (route) => {
     const isNew = (service: string): boolean => {
       const { value, createRevision = 0 } = services.get(service) ?? {}
       return deploymentOf(value) <= 1 && createRevision <= (claimedAt.get(route.host) ?? 0)
     }
-    return { ...route, ...judgeRoute(route, { ...proxy, statusOf, machines, isNew }) }
+    return { ...route, ...judgeRoute(route, { ...proxy, statusOf, causeOf, isNew }) }
   })
   return new TimeSlices(context.clock).runToEnd(judged)
 }

@@ -22,7 +22,7 @@ import {
   maintenanceStopped,
   maintenanceWaiting,
 } from '../../../src/core/alerts/maintenance-rules.ts'
-import type { JudgedRoute } from '../../../src/core/proxy/health.ts'
+import type { JudgedRoute } from '../../../src/base/network/route-health.ts'
 import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
 import { operationsOf } from '../../../src/core/upgrade/maintenance.ts'
 import { startReboot } from '../../../src/core/upgrade/reboot.ts'

@@ -7,7 +7,7 @@ import type { ConditionType, MachineRecord } from '../../records/schemas/machine
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
-import type { JudgedRoute } from '../../proxy/health.ts'
+import type { JudgedRoute } from '../../../base/network/route-health.ts'
 
 export interface CheckedCluster {
   readonly machines: readonly MachineRecord[]

@@ -2,18 +2,11 @@
 import { serviceOf, waitTexts } from '../../base/units/services.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
+import type { FirstCause } from '../../base/network/route-health.ts'
 
 export interface CauseFacts {
   readonly statusOf: (service: string) => ServiceStatus | undefined
   readonly machines: readonly Pick<MachineRecord, 'id' | 'name'>[]
-}
-
-export interface FirstCause {
-  readonly service: string
-  /** Such as `db@1.service has failed`. It quotes no file and no output, so it may be public. */
-  readonly text: string
-  /** The command that tells more. */
-  readonly next: string
 }
 
 /** The search looks at no more services than this. */
