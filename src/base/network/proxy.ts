@@ -46,6 +46,15 @@ export interface HostOwner {
 export const isOwnedBy = (claim: HostOwner, { service, project }: HostOwner): boolean =>
   claim.project === project && (project !== undefined || claim.service === service)
 
+/** `shop.example.com`, or `shop.example.com/api`. */
+export const routeText = ({
+  host,
+  path,
+}: {
+  readonly host: string
+  readonly path: string
+}): string => (path === '/' ? host : host + path)
+
 /** For the routes of one unit or one host name, as JSON. Every proxy's machine has a copy. */
 export const routesCharactersMax = 32_768
 

@@ -523,6 +523,12 @@ await t.test('certificates', async (t) => {
     hosts: [{ host: 'shop.test' }],
     certificates: [{ name: 'localhost' }],
   })
+  t.match(await api.call('listHosts'), { hosts: [{ host: 'shop.test' }] })
+  t.same(await api.call('listRequests'), { requests: [] })
+  const noRequests = { series: { requestsPerSecond: [null] } }
+  t.match(await api.call('getHostRequests', { path: ['shop.test'] }), noRequests)
+  t.match(await api.call('getServiceRequests', { path: ['shop.service'] }), noRequests)
+  await api.call('listOperations')
   await api.call('deleteCertificate', { path: ['localhost'] })
 })
 
