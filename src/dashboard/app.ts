@@ -6,30 +6,38 @@ import { type Browser, InBrowser, Now, CurrentPage, ProjectServices } from './co
 import { durationText, nameOf, numberText, printed, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 import { applicationsPage, projectPage } from './pages/applications.ts'
+import { backupsPage } from './pages/backups.ts'
 import { clusterPage } from './pages/cluster.ts'
 import { jobPage, jobsPage } from './pages/jobs.ts'
 import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
 import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
 import { unitPage } from './pages/units.ts'
+import { upgradePage } from './pages/upgrade.ts'
 import { whatIfPage } from './pages/what-if.ts'
-import { join, mark, status } from './parts.ts'
+import { banner, join, status } from './parts.ts'
 
-const { a, b, div, footer, header, img, main, nav, p, span } = tags
+const { a, div, footer, header, img, main, nav, span } = tags
 
 /** The title of each tab. The page of a single project, machine, unit or job belongs to the tab that lists it. */
-const tabs = {
+const dailyTabs = {
   cluster: 'Cluster',
   applications: 'Applications',
-  machines: 'Machines',
   jobs: 'Jobs',
+  machines: 'Machines',
+  volumes: 'Volumes',
+  backups: 'Backups',
   events: 'Events',
+} as const
+/** These are in a smaller row below the others. */
+const otherTabs = {
+  'what-if': 'What if',
+  upgrade: 'Upgrade',
   members: 'Members',
   boots: 'Boots',
-  volumes: 'Volumes',
-  'what-if': 'What if',
   keys: 'Keys',
   settings: 'Settings',
 } as const
+const tabs = { ...dailyTabs, ...otherTabs }
 type Tab = keyof typeof tabs
 const tabOf = (name: PageName): Tab => {
   if (name === 'project' || name === 'unit') return 'applications'
@@ -60,15 +68,17 @@ export function App({ screen, browser }: { screen: Screen; browser?: Browser }):
 
 function Layout({ view, viewer }: Pick<Screen, 'view' | 'viewer'>): Markup {
   const { frame } = view
+  const { problems } = frame
   const page = useMemo(() => pageOf(view), [view])
   return join(
     header(
       { class: 'top' },
       a({ class: 'skip', href: '#main' }, 'Skip to the content'),
       a({ class: 'brand', href: '/' }, img({ src: '/assets/icon.svg', alt: '' }), 'Jangada'),
-      h(Tabs, frame),
+      nav({ class: 'tabs', 'aria-label': 'Sections' }, h(Tabs, { titles: dailyTabs, problems })),
       h(Session, { scope: frame.scope, viewer }),
     ),
+    nav({ class: 'more', 'aria-label': 'More sections' }, h(Tabs, { titles: otherTabs, problems })),
     main(
       { id: 'main' },
       h(Warning, frame),
@@ -108,6 +118,10 @@ function pageOf({ page, frame }: View): Markup {
       return bootsPage(page, frame)
     case 'volumes':
       return volumesPage(page)
+    case 'backups':
+      return backupsPage(page)
+    case 'upgrade':
+      return upgradePage(page)
     case 'what-if':
       return whatIfPage(page)
     case 'keys':
@@ -119,7 +133,10 @@ function pageOf({ page, frame }: View): Markup {
   }
 }
 
-function Tabs({ problems }: PageChrome): Markup {
+function Tabs({
+  titles,
+  problems,
+}: Pick<PageChrome, 'problems'> & { titles: Partial<typeof tabs> }): Markup {
   const current = tabOf(useContext(CurrentPage).name)
   const tab = (name: Tab): Markup => {
     const count = problems[name] ?? 0
@@ -134,7 +151,7 @@ function Tabs({ problems }: PageChrome): Markup {
         ),
     )
   }
-  return nav({ class: 'tabs', 'aria-label': 'Sections' }, (Object.keys(tabs) as Tab[]).map(tab))
+  return join((Object.keys(titles) as Tab[]).map(tab))
 }
 
 function Session({ scope, viewer }: Pick<PageChrome, 'scope'> & Pick<Screen, 'viewer'>): Markup {
@@ -151,16 +168,16 @@ function Session({ scope, viewer }: Pick<PageChrome, 'scope'> & Pick<Screen, 'vi
 }
 
 function Warning({ staleForS, node }: PageChrome): Markup {
-  const banner = (title: string, text: string): Markup =>
-    div({ class: 'banner bad' }, mark('bad'), p(b(title), span({ class: 'note' }, text)))
+  const warning = (title: string, text: string): Markup =>
+    banner('bad', title, span({ class: 'note' }, text))
   const offline = useContext(InBrowser)?.offline
   const age = durationText(1000 * (staleForS ?? 0))
   return div(
     { role: 'status', class: 'warning' },
     offline !== undefined
-      ? banner('This page is not up to date', `${offline} The page keeps trying.`)
+      ? warning('This page is not up to date', `${offline} The page keeps trying.`)
       : staleForS !== null &&
-          banner(
+          warning(
             `${node} has no quorum`,
             `The data is at least ${age} old. Units keep running, but nothing can change.`,
           ),

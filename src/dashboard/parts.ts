@@ -5,10 +5,11 @@ import { containerNameOf } from '../base/units/container-name.ts'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
 import type { MachineLink, PageChrome, Paged } from '../node/api/dashboard/views.ts'
 import { type Action, InBrowser, Now, CurrentPage, ProjectServices } from './context.ts'
-import { countText, durationText, numberText, printed, sentence, sumOf, urlOf } from './format.ts'
+import { countText, durationText, longDurationText, numberText } from './format.ts'
+import { printed, sentence, sumOf, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
 
-const { a, button, dd, div, dl, dt, form, h1, h2, header, i, input, label, li, nav } = tags
+const { a, b, button, dd, div, dl, dt, form, h1, h2, header, i, input, label, li, nav } = tags
 const { ol, p, section, span, table, tbody, td, th, thead, time, tr } = tags
 
 export const join = (...children: ComponentChild[]): Markup => h(Fragment, null, ...children)
@@ -66,6 +67,14 @@ function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string 
 const timeMsMax = 8.64e15
 export const age = (atMs: number, suffix = ''): Markup | string =>
   Math.abs(atMs) > timeMsMax ? '–' : h(Age, { atMs, suffix })
+
+function TimeUntil({ atMs }: { readonly atMs: number }): Markup {
+  return span({ class: 'word' }, `in ${longDurationText(atMs - useContext(Now))}`)
+}
+export const timeUntil = (atMs: number): Markup => h(TimeUntil, { atMs })
+
+export const banner = (health: Health, title: ComponentChild, ...notes: ComponentChild[]): Markup =>
+  div({ class: `banner ${health}` }, mark(health), p(b({}, title), notes))
 
 export const heading = (
   title: string | Markup,

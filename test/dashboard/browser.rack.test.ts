@@ -22,6 +22,7 @@ import {
   createTokenText,
 } from '../node/api/dashboard/sample-cluster.ts'
 import { judge } from '../node/api/dashboard/sample-shop.ts'
+import * as upkeep from '../node/api/dashboard/sample-upkeep.ts'
 import { machine, silentLog } from '../node/api/fixture.ts'
 import { rollOut } from '../node/api/rollouts.ts'
 import {
@@ -40,6 +41,9 @@ execFileSync(process.execPath, [path.join(import.meta.dirname, '../../scripts/da
 const stop = new AbortController()
 const staticFiles = embeddedStaticFiles()
 const node = await sampleCluster(stop.signal, { staticFiles })
+await upkeep.addScheduledService(node)
+await upkeep.addUpgrade(node)
+upkeep.addBackups(node)
 const host = '127.0.0.1'
 const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
 const tls = await openListener(
@@ -73,6 +77,10 @@ const pages = {
   members: ['/members', 'up to date'],
   boots: ['/boots', '7c3e7c3e'],
   volumes: ['/volumes', 'first copy'],
+  backups: ['/backups', 'MiB so far'],
+  upgrade: ['/upgrade', 'no space for the binary'],
+  'scheduled-project': ['/project?name=reports', 'Next run'],
+  'scheduled-service': ['/unit?name=reports-daily@.service', 'Next run'],
   'what-if': ['/what-if', 'is only on n3'],
   keys: ['/keys?name=/config/shop/currency', 'EUR'],
   settings: ['/settings', 'admission'],
@@ -179,6 +187,23 @@ t.test('the summary does not contradict the alert of a machine that has recovere
   await seeText(page, '12 / 12\nall ready')
   await seeText(page, 'Recovered')
   t.equal(await page.$('.alerts .bad'), null)
+})
+
+t.test('a person follows a rolling reboot from the first page', async (t) => {
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'read'))
+  t.teardown(() => void node.store.put({ kind: 'delete', key: keyspace.reboots.key('current') }))
+  await page.goto(`${origin}/`)
+  await upkeep.addReboot(node, 12)
+  await Promise.all([page.waitForNavigation(), click(page, 'a::-p-text(A rolling reboot)')])
+  await seeText(page, 'rebooting')
+  t.equal(
+    await page.evaluate('document.querySelector(".more [aria-current]").pathname'),
+    '/upgrade',
+  )
+  await saveScreenshot(page, 'dashboard-reboot-desktop')
+  await upkeep.addReboot(node, 12, { state: 'failed', reason: 'n12 has not come back' })
+  await seeText(page, 'The reboot has stopped: n12 has not come back.')
+  t.same(problems, [])
 })
 
 t.test('a page says when its node is gone, and recovers by itself', async (t) => {

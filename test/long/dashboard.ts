@@ -141,6 +141,14 @@ await t.test('the page of a job follows its progress, in numbers and graphs', as
   await jangada(rack, 'n1', 'job', 'rm', 'gated')
 })
 
+await t.test('a new cluster says that it has no backup, and has had no upgrade', async (t) => {
+  await page.goto(`${origin}/backups`)
+  await seeText(page, 'There is no backup')
+  await page.goto(`${origin}/upgrade`)
+  await seeText(page, 'None yet. Start one with jangada cluster upgrade')
+  t.same(problems, [])
+})
+
 await t.test('a machine is drained', async (t) => {
   await page.goto(`${origin}/machine?name=n5`)
   await press(page, 'Drain')

@@ -36,7 +36,7 @@ export type OtherData =
 export const isAccepted = ({ reason }: Omission): boolean =>
   reason === 'excluded' || reason === 'disposable'
 
-const explanations: Readonly<Record<OmissionReason, string>> = {
+export const omissionTexts: Readonly<Record<OmissionReason, string>> = {
   'removed-machine':
     'on a machine that was removed. Restore each from an earlier backup, or give it up with "jangada volume forget NAME"',
   anonymous:
@@ -61,6 +61,6 @@ export function omissionLines(omissions: readonly Omission[]): string[] {
       if (last === undefined || last.length + name.length > lineCharacters) lists.push(name)
       else lists[lists.length - 1] = `${last}, ${name}`
     }
-    return lists.map((names) => `Left out: ${names} (${explanations[reason]})`)
+    return lists.map((names) => `Left out: ${names} (${omissionTexts[reason]})`)
   })
 }

@@ -40,3 +40,9 @@ export const waitTexts = {
   machine: 'cannot run',
   failure: 'has failed',
 } as const
+
+/** A service that waits for its next run has no units, but people would not call it stopped. */
+export const shownPhase = <Phase extends string>(service: {
+  readonly phase: Phase
+  readonly isScheduled?: true
+}): Phase | 'scheduled' => (service.isScheduled ? 'scheduled' : service.phase)

@@ -1,6 +1,7 @@
 /** Says what a restore would lose, if all machines were gone for good. */
-import { isAccepted } from '../../base/backups/omissions.ts'
+import { isAccepted, type Omission } from '../../base/backups/omissions.ts'
 import { isOverdue } from '../../base/backups/overdue.ts'
+import type { RestoreLoss } from '../../base/backups/restore-loss.ts'
 import type { BackupTarget } from '../records/schemas/backup.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import { coverageOf, type DataUser, findUnsavedData } from './coverage.ts'
@@ -8,22 +9,6 @@ import { coverageOf, type DataUser, findUnsavedData } from './coverage.ts'
 interface Data {
   readonly volumes: readonly VolumeRecord[]
   readonly users: readonly DataUser[]
-}
-
-interface RestoreLoss {
-  /** The time since the backup began. */
-  readonly lossMs: number
-  /** The data that the backup should have, and does not. */
-  readonly lacks: string[]
-  /** The data that it leaves out on purpose. */
-  readonly excluded: string[]
-  /** The time since a backup of this target was last read back. */
-  readonly verifiedAgoMs?: number
-  readonly hasFailedVerification: boolean
-  /** A later backup has failed, or is overdue. */
-  readonly isBehind: boolean
-  /** The target is a directory on one of the machines. */
-  readonly isOnSite: boolean
 }
 
 /** A restore reads one target, so the result is that of the best one. Undefined if no target has a backup. */
@@ -37,12 +22,16 @@ export function predictRestore(
     const { success, verification, machine } = target
     if (success === undefined) return []
     const { volumes, leftOut } = findUnsavedData([target], data.volumes, data.users)
+    const excluded = leftOutBy(target, data).filter(isAccepted)
     const verifiedMs = verification?.succeededMs
     return [
       {
+        startedMs: success.startedMs,
+        ...(success.volumes && { volumes: success.volumes }),
         lossMs: since(success.startedMs),
         lacks: [...volumes, ...leftOut.map(({ name }) => name)],
-        excluded: excludedBy(target, data),
+        excluded: excluded.map(({ name }) => name),
+        leftOut: [...leftOut, ...excluded],
         ...(verifiedMs !== undefined && { verifiedAgoMs: since(verifiedMs) }),
         hasFailedVerification: verification?.failure !== undefined,
         isBehind: target.failure !== undefined || isOverdue(target, nowMs),
@@ -61,9 +50,7 @@ export function predictRestore(
   )[0]
 }
 
-function excludedBy({ settings }: BackupTarget, { volumes, users }: Data): string[] {
+function leftOutBy({ settings }: BackupTarget, { volumes, users }: Data): readonly Omission[] {
   const recorded = volumes.map(({ name }) => ({ name, isOrphaned: false }))
-  return coverageOf(settings, recorded, users)
-    .leftOut.filter(isAccepted)
-    .map(({ name }) => name)
+  return coverageOf(settings, recorded, users).leftOut
 }

@@ -1,4 +1,5 @@
 /** What alerts, events and the status need to know about rolling reboots and upgrades. */
+import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { RebootRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { resumeOrCancel } from './reboot.ts'
@@ -30,3 +31,7 @@ export function plannedAbsence(
   }
   return drain === undefined || drain.byUpgrade ? undefined : 'drained'
 }
+
+/** Whether a machine that would be called lost is only rebooting in its turn. */
+export const isRebooting = (machine: MachineRecord, maintenance: Maintenance): boolean =>
+  statusOf(machine) === 'lost' && plannedAbsence(machine, maintenance) === 'rebooting'

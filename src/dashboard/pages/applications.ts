@@ -10,6 +10,7 @@ import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
 import { mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
+import { runNotes } from '../schedules.ts'
 import { volumeTable } from './lists.ts'
 
 const { a, b, div, p, span } = tags
@@ -40,11 +41,16 @@ export const serviceTable = (
 ): Markup =>
   listTable(items, ({ name }) => name, [
     { title: 'Name', cell: linkOf },
-    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    {
+      title: 'State',
+      cell: ({ health, state, schedule }) =>
+        join(status(health, state), schedule && runNotes(schedule)),
+    },
     {
       title: 'Ready',
       style: 'number',
-      cell: ({ progress }) => `${numberText(progress.ready)} / ${numberText(progress.wanted)}`,
+      cell: ({ progress, hasSchedule }) =>
+        hasSchedule ? '–' : `${numberText(progress.ready)} / ${numberText(progress.wanted)}`,
     },
     { title: 'Units', style: 'optional', cell: ({ counts }) => unitSquares(counts) },
     items.some(({ revisions }) => revisions.length > 0) && {
@@ -136,7 +142,11 @@ export function projectPage(page: ProjectPage, frame: PageChrome): Markup {
       { class: 'columns' },
       div(
         { class: 'stack' },
-        card('Containers', countsText(project.counts), instanceTable(instances, null)),
+        card(
+          'Containers',
+          countsText(project.counts),
+          instances.total === 0 ? empty('None.') : instanceTable(instances, null),
+        ),
         volumes && volumes.total > 0 && card('Volumes', null, volumeTable(volumes.items, false)),
       ),
       history && historyCard(history, frame),

@@ -6,10 +6,11 @@ import type { PageChrome, Paged } from '../../node/api/dashboard/views.ts'
 import { countText, numberText, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
-import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
+import { age, banner, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
 import { loadText, mayAct, note, shownProse, unitSquares } from '../parts.ts'
 import { SilenceForm, silenceList } from '../silences.ts'
 import { serviceTable } from './applications.ts'
+import { targetTable } from './backups.ts'
 import { jobTable } from './jobs.ts'
 
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
@@ -30,6 +31,9 @@ export function clusterPage(page: ClusterPage, frame: PageChrome): Markup {
   const { details } = page
   return join(
     header({ class: 'verdict' }, h1(mark(health), verdict), numbersOf(page, frame)),
+    details?.maintenance.map((each) =>
+      banner(each.health, a({ href: urlOf('upgrade') }, each.text)),
+    ),
     details === undefined
       ? empty('The details of this cluster are not public. Sign in to see them.')
       : detailsOf(details, sumOf(page.machines), frame),
@@ -144,19 +148,9 @@ function detailsOf(
       ),
     ),
     backups.length > 0 &&
-      card('Backups', code('jangada backup ls'), ul({ class: 'reasons' }, backups.map(backupLine))),
+      card('Backups', a({ href: urlOf('backups') }, 'What can be restored'), targetTable(backups)),
     graphsCard(graphs),
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
-  )
-}
-
-function backupLine({ startedMs, verifiedMs, hasFailed }: Details['backups'][number]): Markup {
-  const when = (atMs: number | null) => (atMs === null ? 'never' : age(atMs, ' ago'))
-  const health = verifiedMs === null ? 'waiting' : 'good'
-  return li(
-    span({ class: 'status' }, mark(hasFailed ? 'bad' : health)),
-    join('Last backup: ', when(startedMs), '. Verified: ', when(verifiedMs), '.'),
-    hasFailed && b({ class: 'note' }, 'A backup, its verification or its cleanup has failed.'),
   )
 }
 

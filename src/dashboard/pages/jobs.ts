@@ -1,16 +1,15 @@
 /** The pages about jobs: the list, and one job. A job runs a container for each row of its table of parameters. */
 import { type ComponentChild, h } from 'preact'
-import { useContext } from 'preact/hooks'
 import type { FailedRow, PageChrome, Interruption } from '../../node/api/dashboard/views.ts'
 import type { JobItem, JobPage, JobsPage, ScheduleItem } from '../../node/api/dashboard/views.ts'
 import { removeJob, rerunJob, stopJob } from '../actions.ts'
-import { Now } from '../context.ts'
 import { countText, longDurationText, numberText, rateText, sizeText } from '../format.ts'
 import { figures, graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, empty, eventList, facts, Filter, heading } from '../parts.ts'
 import { instanceTable, jobLink, join, listTable, machineLink, mark, pager } from '../parts.ts'
 import { mayAct, note, progressBar, prose, status, unitLink } from '../parts.ts'
+import { lastRunOf, nextRunOf } from '../schedules.ts'
 import { reasonList } from './units.ts'
 
 const { b, code, div, h2, li, p, pre, section, span, ul } = tags
@@ -42,10 +41,6 @@ export const jobsPage = ({ jobs, schedules }: JobsPage): Markup =>
 const partText = (word: string, listed: number, all: number): string =>
   listed > 0 && listed < all ? `the ${word} ${listed} of ${numberText(all)}` : ''
 
-function TimeUntil({ atMs }: { readonly atMs: number }): Markup {
-  return span(`in ${longDurationText(atMs - useContext(Now))}`)
-}
-
 const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
   listTable(schedules, ({ name }) => name, [
     { title: 'Schedule', cell: ({ name }) => name },
@@ -54,13 +49,7 @@ const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
       style: 'optional',
       cell: ({ cron, timeZone }) => join(code(cron), ` ${timeZone}`),
     },
-    {
-      title: 'Last run',
-      cell: ({ lastRun }) =>
-        lastRun === null
-          ? '–'
-          : join(status(lastRun.health, lastRun.state), ' · ', age(lastRun.atMs, ' ago')),
-    },
+    { title: 'Last run', cell: lastRunOf },
     {
       title: 'Last job',
       style: 'optional',
@@ -69,7 +58,7 @@ const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
     {
       title: 'Next run',
       style: 'end',
-      cell: ({ nextMs }) => (nextMs === null ? 'paused' : h(TimeUntil, { atMs: nextMs })),
+      cell: nextRunOf,
     },
   ])
 

@@ -14,6 +14,7 @@ import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, heading } from '../parts.ts'
 import { instanceTable, jobLink, join, linkTo, machineLink, mayAct } from '../parts.ts'
 import { prose, shown, shownProse, status, unitLink } from '../parts.ts'
+import { scheduleCard } from '../schedules.ts'
 import { addressLinks, progressBanner, projectButtons } from './applications.ts'
 
 const { a, button, code, details, div, form, input, li, p, pre, span, summary, ul } = tags
@@ -40,13 +41,7 @@ export function unitPage(page: UnitPage, frame: PageChrome): Markup {
         : null,
       div(
         { class: 'stack' },
-        card(
-          isGenerated ? 'Containers' : 'Instances',
-          countsText(service.counts),
-          instances.total === 0
-            ? empty('None.')
-            : instanceTable(instances, isTemplate ? null : 'unit'),
-        ),
+        service.hasSchedule ? scheduleCard(service.schedule) : instancesCard(page),
         why &&
           card('Placement', isTemplate && join('of ', unitLink(why.unit)), reasonList(why.reasons)),
       ),
@@ -71,6 +66,13 @@ export function unitPage(page: UnitPage, frame: PageChrome): Markup {
       details({ class: 'card' }, summary('Generated unit file'), pre({ class: 'file' }, file.text)),
   )
 }
+
+const instancesCard = ({ service, instances, isTemplate }: UnitPage): Markup =>
+  card(
+    service.project !== null ? 'Containers' : 'Instances',
+    countsText(service.counts),
+    instances.total === 0 ? empty('None.') : instanceTable(instances, isTemplate ? null : 'unit'),
+  )
 
 const titleOf = ({ service: { name, project }, template }: UnitPage): Markup =>
   project === null || template !== null
@@ -99,7 +101,9 @@ function actionsOf({ service, isTemplate, file, targets, compose }: UnitPage): M
     const { replicas: count, replicasMax: max } = compose
     return div(
       { class: 'actions' },
-      count !== 'global' && h(Scale, { count, max, actionFor: (to) => scaleService(compose, to) }),
+      count !== 'global' &&
+        !service.hasSchedule &&
+        h(Scale, { count, max, actionFor: (to) => scaleService(compose, to) }),
       projectButtons([service], compose.project, compose.service),
     )
   }

@@ -374,6 +374,7 @@ const machineDetailsSchema = namedSchema('MachineDetails', 'A machine of the clu
     'Empty when nothing is wrong.',
   ),
   statusSinceMs: time('When the status last changed.'),
+  isRebooting: flag('The status is `lost` because the machine reboots in its turn.'),
   version: nodeResponseSchema.properties.version,
   architecture: oneOf(architectures, 'The architecture of its processors.'),
   cpus: integer('The number of processors.'),

@@ -32,6 +32,7 @@ import {
 import { isForAdministrators, publicMessageOf } from '../../core/records/event-kinds.ts'
 import { generationOf, placements as placementKind } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
+import { isRebooting, type Maintenance } from '../../core/upgrade/maintenance.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
 import type { MemberRecord } from '../../core/records/schemas/cluster.ts'
@@ -136,6 +137,7 @@ const conditionRow = ({ type, status, reason, sinceMs }: ConditionRecord): Machi
 export function* machineDetailsYielding(
   records: ClusterRecords,
   view: MemberView,
+  maintenance: Maintenance,
 ): Generator<undefined, MachineDetails[]> {
   const reserved = yield* reservedYielding(records)
   const remaining = yield* remainingUnitsYielding(records)
@@ -153,6 +155,7 @@ export function* machineDetailsYielding(
       capacity: amounts(capacityOf(machine)),
       reserved: amounts(reserved.get(row.id) ?? noNeeds),
       drain: machine.drain ?? null,
+      ...(isRebooting(machine, maintenance) && { isRebooting: true }),
       ...(remaining.get(row.id) ?? noRemainingUnits),
       ...(machine.power && { power: powerRow(machine, machine.power) }),
       conditions: (machine.conditions ?? []).map((each) => ({

@@ -14,7 +14,10 @@ t.test(
       'off',
       'ready',
     ])
-    t.same([lost, off].map(machineHealthOf), ['bad', 'off'])
+    t.same(
+      [lost, off].map((each) => machineHealthOf(each, new Set())),
+      ['bad', 'off'],
+    )
     t.match(leaderSamples([lost, off, off], undefined), [
       { labels: { status: 'ready' }, value: 0 },
       { labels: { status: 'off' }, value: 2 },

@@ -35,9 +35,12 @@ t.test(
         1000,
       ),
       {
+        startedMs: 400,
+        volumes: ['db'],
         lossMs: 600,
         lacks: ['files'],
         excluded: ['cache'],
+        leftOut: [{ name: 'cache', reason: 'excluded' }],
         verifiedAgoMs: 100,
         hasFailedVerification: false,
         isBehind: false,

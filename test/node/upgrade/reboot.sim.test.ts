@@ -281,6 +281,7 @@ t.test('a machine that reboots in its turn, or is drained, is not called lost', 
   const { out } = await jangada(cluster, 'status')
   t.match(out, /in progress:\n.*\n  m2 reboots in its turn/)
   t.notMatch(out, /is lost/)
+  t.match((await jangada(cluster, 'machines')).out, /m2 +rebooting$/m)
   t.match((await jangada(cluster, 'doctor')).out, /reboots in its turn/)
   machine.restorePower()
   await untilDone(cluster)

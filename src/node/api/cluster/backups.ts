@@ -73,6 +73,7 @@ const statusSchema = namedSchema('BackupStatus', 'The targets, and the running o
   targets: list(targetSchema),
   task: Type.Optional(taskSchema),
 })
+export type BackupStatus = Shape<typeof statusSchema>
 const addedSchema = namedSchema('AddedBackupTarget', 'What a backup to the target will do.', {
   target: targetSchema,
   volumes: strings('The volumes that a backup has now.'),

@@ -41,7 +41,7 @@ export const rebootRoutes = (context: ApiContext): Route[] => [
       // A node that has just rebooted must not answer with the end of an earlier reboot.
       const stored = await readRecord(context.store, reboots, 'current')
       if (stored === undefined) return { reboot: null, machines: [] }
-      return toResponse(stored.value, await readMachines(context))
+      return toRebootResponse(stored.value, await readMachines(context))
     },
   }),
   route({
@@ -101,7 +101,7 @@ function changeReboot(
     const record = decide({ reboot: reboot?.value, upgrade: upgrade?.value, lost })
     const message = `a rolling reboot was ${verb}`
     return {
-      value: toResponse(record, cluster),
+      value: toRebootResponse(record, cluster),
       compare: [
         unchanged(reboots.key('current'), reboot),
         unchanged(upgrades.key('current'), upgrade),
@@ -116,7 +116,10 @@ function changeReboot(
 
 type Row = RebootResponse['machines'][number]
 
-function toResponse(reboot: RebootRecord, { machines }: ClusterRecords): RebootResponse {
+export function toRebootResponse(
+  reboot: RebootRecord,
+  { machines }: ClusterRecords,
+): RebootResponse {
   const { reason, isCancelled, machine, turn, rebooted, skipped, waiting } = reboot
   const row = (id: string, state: Row['state']): Row => ({
     id,

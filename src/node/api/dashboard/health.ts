@@ -27,18 +27,19 @@ export function healthOf(row: UnitRow): Health {
   return desired === 'launched' && run.state === 'waiting' ? 'waiting' : 'off'
 }
 
-export function stateTextOf(row: UnitRow): string {
+export function stateTextOf(row: UnitRow, rebooting: ReadonlySet<string>): string {
   if (row.run.state === 'none' || hasCompleted(row))
     return row.desired === 'launched' && row.ended ? 'finished' : 'stopped'
   if (isWaitingFor(row, 'placement')) return 'not placed'
-  if (isOnLostMachine(row)) return 'machine lost'
+  if (isOnLostMachine(row))
+    return rebooting.has(row.machine ?? '') ? 'machine rebooting' : 'machine lost'
   if (isActive(row) && row.health === 'starting') return 'running, starting'
   return subStateText(row).replaceAll(',', ', ')
 }
 
-export function machineHealthOf(machine: MachineRecord): Health {
+export function machineHealthOf(machine: MachineRecord, rebooting: ReadonlySet<string>): Health {
   const { status, drain, power, conditions = [] } = machine
-  if (power !== undefined) return 'off'
+  if (power !== undefined || rebooting.has(machine.id)) return 'off'
   if (status !== 'ready') return 'bad'
   if (conditions.length > 0) return 'waiting'
   return drain === undefined ? 'good' : 'off'

@@ -6,6 +6,7 @@ import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
+import type { Maintenance } from '../../../core/upgrade/maintenance.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { ClusterModel, type ModelListener } from '../../cluster-state/cluster-model.ts'
 import { lastPartOf, startFollowing } from '../../cluster-state/follow.ts'
@@ -25,6 +26,8 @@ export class LiveCluster {
   readonly volumes = this.#track(keyspace.volumes)
   readonly #members = this.#view(keyspace.members)
   readonly #events = this.#view(keyspace.events)
+  readonly reboots = this.#view(keyspace.reboots)
+  readonly upgrades = this.#view(keyspace.upgrades)
   readonly settings = this.#view(keyspace.clusterSettings)
   readonly alerts = this.#view(keyspace.alerts)
   readonly alertTimers = this.#view(keyspace.alertTimers)
@@ -32,6 +35,7 @@ export class LiveCluster {
   readonly addresses = this.#view(keyspace.floatingAddresses)
   readonly backupTargets = this.#view(keyspace.backupTargets)
   readonly admissions = this.#view(keyspace.admissions)
+  readonly schedules = this.#view(keyspace.schedules)
   readonly jobs = this.#view(keyspace.jobs)
   /**
    * Job statuses and histories change many times a second, so they trigger no refresh. Like job instances, they reach
@@ -90,6 +94,10 @@ export class LiveCluster {
   /** Which records have been loaded so far. */
   get progress(): 'nothing' | 'all-but-units' | 'all' {
     return this.#progress
+  }
+
+  get maintenance(): Maintenance {
+    return { reboot: this.reboots.values[0], upgrade: this.upgrades.values[0] }
   }
 
   get machinesRevision(): number | undefined {

@@ -3,9 +3,10 @@ import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { isRebooting } from '../../../core/upgrade/maintenance.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
-import { serviceRow } from '../services/rows.ts'
+import { markScheduled, serviceRow } from '../services/rows.ts'
 import {
   hasAccess,
   hasJobAccess,
@@ -20,6 +21,8 @@ export interface Overview {
   readonly records: ClusterRecords
   /** Sorted by name, without the machines that have left. */
   readonly machines: readonly MachineRecord[]
+  /** The ids of the machines that are silent because they reboot in their turn. */
+  readonly rebooting: ReadonlySet<string>
   /** The visible units and their health counts, by service and by machine. */
   readonly unitIndex: UnitGroups
   /** True if the viewers may see only some units or machines. */
@@ -59,10 +62,15 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
   })
   let events: readonly DashboardEvent[] | undefined
   const unitIndex = isLimited ? groupsOf(units) : live.units.groups
+  const machines = [...visible.machines.values()].filter(({ status }) => status !== 'left')
+  const { maintenance } = live
   return {
     records: visible,
     isLimited,
-    machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
+    machines,
+    rebooting: new Set(
+      machines.filter((each) => isRebooting(each, maintenance)).map(({ id }) => id),
+    ),
     unitIndex,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
     emptyServices: live.model.projects.values
@@ -76,7 +84,8 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
       const service = live.model.services.get(name)
       const status = live.model.statuses.get(name)
       const isJudged = status !== undefined || service?.value.kind === 'counted'
-      return isJudged ? serviceRow(name, service, status?.value) : undefined
+      if (!isJudged) return undefined
+      return markScheduled(serviceRow(name, service, status?.value), live.schedules)
     },
     maySeeService: (name) => unitIndex.services.has(name) || maySee({ name, record: undefined }),
     maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),

@@ -19,7 +19,9 @@ export const pagePaths = {
   members: '/members',
   boots: '/boots',
   volumes: '/volumes',
+  backups: '/backups',
   'what-if': '/what-if',
+  upgrade: '/upgrade',
   keys: '/keys',
   settings: '/settings',
 } as const
@@ -97,7 +99,9 @@ export type Page =
   | MembersPage
   | BootsPage
   | VolumesPage
+  | BackupsPage
   | WhatIfPage
+  | UpgradePage
   | KeysPage
   | SettingsPage
   | NoticePage
@@ -142,7 +146,7 @@ export interface MachineLink {
 /** A machine as the cluster page draws it in its rack. */
 export interface MachineTile extends MachineLink {
   readonly health: Health
-  /** `ready`, `lost`, `draining`, `switching off`, `off`, `waking`, or the conditions. */
+  /** `ready`, `lost`, `rebooting`, `draining`, `switching off`, `off`, `waking`, or the conditions. */
   readonly state: string
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
   /** Usage in percent of the machine's total; null without a recent sample. */
@@ -185,6 +189,10 @@ export interface ServiceItem {
   readonly health: Health
   readonly state: string
   readonly progress: Readonly<Record<'wanted' | 'updated' | 'ready', number>>
+  /** It runs only as the jobs of a schedule. */
+  readonly hasSchedule: boolean
+  /** Needs the scope `monitor`. Only the pages of its project and of the service have it. */
+  readonly schedule?: ScheduleItem
   /** Why it is not ready, or empty. */
   readonly waitsFor: string
   /** The revisions that its units have, and its first few addresses. Both need the scope `read`. */
@@ -245,11 +253,9 @@ export interface ClusterPage {
         /** `holder` is the name of a machine, or null if no machine holds the floating address. */
         readonly addresses: readonly { readonly address: string; readonly holder: string | null }[]
         /** One for each target. Empty unless the viewer has the scope `read`, without limits. */
-        readonly backups: readonly {
-          readonly startedMs: number | null
-          readonly verifiedMs: number | null
-          readonly hasFailed: boolean
-        }[]
+        readonly backups: readonly BackupTargetItem[]
+        /** The upgrade and the rolling reboot, unless they are complete. */
+        readonly maintenance: readonly { readonly health: Health; readonly text: string }[]
         /** The running jobs. */
         readonly jobs: Paged<JobItem>
         readonly applications: Paged<ServiceItem>
@@ -544,6 +550,76 @@ export interface VolumesPage {
     readonly units: readonly string[]
     readonly sinceMs: number
   }>
+}
+
+/** A volume, or `SERVICE:PATH`. */
+export interface BackupDataItem {
+  readonly name: string
+  readonly health: Health
+  readonly state: 'saved' | 'missing' | 'left out'
+  readonly reason: string
+}
+
+export interface BackupTargetItem {
+  /** The address needs the scope `admin`, like `problems` and `nextMs`. Other viewers get a number. */
+  readonly name: string
+  readonly health: Health
+  readonly state: string
+  readonly problems: readonly string[]
+  readonly startedMs: number | null
+  readonly verifiedMs: number | null
+  readonly nextMs: number | null
+}
+
+export interface BackupsPage {
+  readonly kind: 'backups'
+  /** The newest backup of the best target, as in `jangada machine what-if --site`. Null if there is none. */
+  readonly restore: {
+    readonly survives: boolean
+    readonly startedMs: number
+    /** How many of `data` are missing. They come first. */
+    readonly missing: number
+    readonly risks: readonly string[]
+    /** False if the backup has too many volumes to list them. */
+    readonly listsVolumes: boolean
+    readonly data: Paged<BackupDataItem>
+  } | null
+  readonly targets: readonly BackupTargetItem[]
+  /** The task that runs. Needs the scope `admin`. */
+  readonly task:
+    | {
+        readonly kind: 'backup' | 'verify' | 'restore'
+        readonly step: string
+        readonly bytes: number
+        readonly startedMs: number
+      }
+    | undefined
+}
+
+/** A machine in an upgrade or a rolling reboot. */
+export interface TurnItem extends MachineLink {
+  /** `good` once its turn is complete. */
+  readonly health: Health
+  readonly state: string
+  /** Only in an upgrade. */
+  readonly version?: string
+}
+
+/** An upgrade or a rolling reboot. */
+export interface MaintenanceItem {
+  readonly health: Health
+  readonly summary: string
+  readonly notes: readonly string[]
+  readonly startedMs: number | null
+  readonly counts: HealthCounts
+  readonly machines: Paged<TurnItem>
+}
+
+/** Each field is null if there was none yet. */
+export interface UpgradePage {
+  readonly kind: 'upgrade'
+  readonly upgrade: MaintenanceItem | null
+  readonly reboot: MaintenanceItem | null
 }
 
 export interface KeyItem {

@@ -8,6 +8,7 @@ import { awaitsOperator, isApproved } from '../../../core/trust/admission.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { readMaintenance } from '../../cluster-state/maintenance.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
 import {
@@ -155,10 +156,12 @@ async function listMachines(
 ): Promise<MachinesResponse> {
   const view = await readMemberView(context)
   const { visible: records } = await readVisibleRecords(context, permissions)
+  const maintenance = await readMaintenance(context.store, records.revision)
+  const rows = machineDetailsYielding(records, view, maintenance)
   return {
     revision: records.revision,
     stale: stalenessOf(view),
-    machines: await new TimeSlices(context.clock).runToEnd(machineDetailsYielding(records, view)),
+    machines: await new TimeSlices(context.clock).runToEnd(rows),
   }
 }
 

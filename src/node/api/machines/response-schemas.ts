@@ -3,6 +3,7 @@ import * as Type from 'typebox'
 import { keptLossSchema } from '../../leader/alerts/worst-losses.ts'
 import { boolean, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import type { Shape } from '../responses.ts'
+import { omissionSchema } from '../../../core/records/schemas/backup.ts'
 
 const { Optional } = Type
 
@@ -60,11 +61,14 @@ export const siteLossSchema = namedSchema(
     restore: Optional(
       Type.Object(
         {
+          startedMs: integer('When the backup began, in Unix milliseconds.'),
+          volumes: Optional(strings('The volumes that it has. Absent if there are over 1,000.')),
           lossMs: integer('The time since the backup began.'),
           lacks: strings(
             'The data that it should have, and does not: `VOLUME`, or `SERVICE:PATH`.',
           ),
           excluded: strings('The data that it leaves out on purpose.'),
+          leftOut: list(omissionSchema, 'Those of both that the next backup will not have either.'),
           verifiedAgoMs: Optional(
             integer('The time since a backup of its target was last read back.'),
           ),

@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/service.ts'
 import { fieldsOf, flag, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import { scheduleRowSchema } from '../jobs/schedule-response-schemas.ts'
 import {
   listingSchema,
   unitChangeResponseSchema,
@@ -18,6 +19,9 @@ export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the lea
     '`progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and ' +
       'serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: ' +
       'a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs.',
+  ),
+  isScheduled: flag(
+    'The phase is `stopped` because only a schedule runs the service. Absent while that is paused.',
   ),
   ...fieldsOf(records.serviceStatusSchema, {
     counts:
@@ -57,6 +61,7 @@ export const servicesResponseSchema = namedSchema(
     services: list(
       Type.Object({
         ...serviceRowSchema.properties,
+        schedule: Type.Optional(scheduleRowSchema),
         units: Type.Optional(list(serviceUnitSchema, 'Only with `units=true`.')),
         hasMoreUnits: flag('`brief=true` has left out some units.'),
       }),

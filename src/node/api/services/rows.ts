@@ -1,7 +1,9 @@
 /** Turns the records of services into the rows of responses. */
 import type { Revision } from '../../../base/ids.ts'
-import { services, serviceStatuses } from '../../../core/records/keyspace.ts'
+import { nameInProject, scheduleOfService } from '../../../base/units/projects.ts'
+import { schedules, services, serviceStatuses } from '../../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../../core/records/record.ts'
+import type { ScheduleRecord } from '../../../core/records/schemas/schedule.ts'
 import type {
   HistoryEntry,
   Outcome,
@@ -15,6 +17,36 @@ import type { VisibleRecords } from '../../workloads/permissions.ts'
 import { withoutInstance } from '../../../base/text/prefixes.ts'
 
 const noUnits = { wanted: 0, updated: 0, ready: 0 }
+
+type Schedules = Pick<ReadonlyMap<string, Stored<ScheduleRecord>>, 'get'>
+
+/** The schedule of a service with `x-schedule`. One that a user has added may have the same name. */
+export function scheduleOf(
+  { name, project }: Pick<ServiceRow, 'name' | 'project'>,
+  all: Schedules,
+): ScheduleRecord | undefined {
+  if (project === undefined) return undefined
+  const found = all.get(scheduleOfService(project, nameInProject(project, name)))?.value
+  return found?.project === project ? found : undefined
+}
+
+export const markScheduled = (row: ServiceRow, all: Schedules): ServiceRow =>
+  row.phase === 'stopped' && scheduleOf(row, all)?.isPaused === false
+    ? { ...row, isScheduled: true }
+    : row
+
+/** Reads nothing if none of the services can have a schedule. */
+export async function readSchedulesFor(
+  store: RecordReader,
+  rows: readonly ServiceRow[],
+  options: { readonly at?: Revision } = {},
+): Promise<Schedules> {
+  const mayHaveOne = rows.some(
+    ({ project, counts }) => project !== undefined && counts.wanted === 0,
+  )
+  const all = mayHaveOne ? await listRecords(store, schedules, 'local', options) : []
+  return new Map(all.map((each) => [each.value.name, each]))
+}
 
 /** A status that is older than the service's record counts as `progressing`, so a client never sees an earlier verdict. */
 export function serviceRow(
@@ -77,9 +109,11 @@ export async function readServiceRows(
   const counted = records
     .values()
     .flatMap(({ value }) => (value.kind === 'counted' ? [value.name] : []))
-  return [...new Set([...statuses.keys(), ...counted])]
+  const rows = [...new Set([...statuses.keys(), ...counted])]
     .toSorted()
     .map((name) => serviceRow(name, records.get(name), statuses.get(name)))
+  const scheduled = await readSchedulesFor(store, rows, { at })
+  return rows.map((row) => markScheduled(row, scheduled))
 }
 
 /** `current` is the outcome of the entry if it is the last one. */

@@ -10,6 +10,7 @@ import {
 import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
 import { boolean, unitPrefixes } from '../fields.ts'
+import { readScheduleRow } from '../jobs/schedules.ts'
 import {
   hasAccess,
   type Permissions,
@@ -33,7 +34,14 @@ import {
   type ServicesResponse,
 } from './response-schemas.ts'
 import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
-import { historyRow, publicServiceRow, readServiceRows, visibleServiceRows } from './rows.ts'
+import {
+  historyRow,
+  publicServiceRow,
+  readSchedulesFor,
+  readServiceRows,
+  scheduleOf,
+  visibleServiceRows,
+} from './rows.ts'
 import { namesRoute } from './names.ts'
 import { withUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
@@ -66,9 +74,10 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       const all = await readServiceRows(timeSlicedReader(context), undefined, prefixes)
       const rows = all.filter((row) => (project ?? row.project) === row.project)
       const visible = await visibleRows(context, permissions, rows)
-      const services: ServicesResponse['services'] = units
+      const listed = units
         ? await withUnits(context, permissions, visible, { brief, prefixes: prefix })
         : visible
+      const services = await withSchedules(context, permissions, listed)
       const body = { revision: view.revision, stale: stalenessOf(view), services }
       const count = services.reduce((sum, each) => sum + 1 + (each.units?.length ?? 0), 0)
       return replyWithRows(context.clock, reply, body, count)
@@ -167,6 +176,26 @@ async function visibleRows(
   ])
   const visible = visibleServiceRows(rows, await readUnitVisibility(store, permissions, names))
   return permissions.hasOnlyMonitorScope ? visible.map(publicServiceRow) : visible
+}
+
+async function withSchedules(
+  context: StoreContext,
+  { limits }: Permissions,
+  rows: ServicesResponse['services'],
+): Promise<ServicesResponse['services']> {
+  const store = timeSlicedReader(context)
+  const schedules = await readSchedulesFor(store, rows)
+  const result = [...rows]
+  for (const [at, row] of rows.entries()) {
+    const record = scheduleOf(row, schedules)
+    if (record === undefined) continue
+    const schedule = await readScheduleRow(store, record, context.clock.wallMs())
+    let { lastRun } = schedule
+    // A reason may name the units of others.
+    if (lastRun !== null && limits !== undefined) lastRun = { ...lastRun, reason: '' }
+    result[at] = { ...row, schedule: { ...schedule, lastRun } }
+  }
+  return result
 }
 
 async function listRevisions(

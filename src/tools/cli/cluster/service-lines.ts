@@ -1,5 +1,5 @@
 /** What `jangada status` says about services. It only words the leader's status of each service. */
-import { isStuck, waitTexts } from '../../../base/units/services.ts'
+import { isStuck, shownPhase, waitTexts } from '../../../base/units/services.ts'
 import { sumOf } from '../../../base/collections/sum.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
@@ -12,8 +12,8 @@ const recentRestartMs = 300_000
 /** The rows `services` and `units` of the summary. */
 export function serviceCounts(services: readonly ServiceRow[]): string[][] {
   const countOf = (wanted: string): number =>
-    services.filter(({ phase }) => phase === wanted).length
-  const others = ['progressing', 'paused', 'blocked', 'stopped'].flatMap((phase) =>
+    services.filter((service) => shownPhase(service) === wanted).length
+  const others = ['progressing', 'paused', 'blocked', 'scheduled', 'stopped'].flatMap((phase) =>
     countOf(phase) === 0 ? [] : `, ${countOf(phase)} ${phase}`,
   )
   const total = (name: keyof ServiceRow['counts']): number =>

@@ -2332,6 +2332,8 @@ export interface MachineDetails {
   overlay?: OverlayRow
   /** When the status last changed. In Unix milliseconds. */
   statusSinceMs: number
+  /** The status is `lost` because the machine reboots in its turn. */
+  isRebooting?: true
   /** The release of Jangada. */
   version: string
   /** The architecture of its processors. */
@@ -3011,6 +3013,8 @@ export interface ProjectRow {
     project?: string
     /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
     phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+    /** The phase is `stopped` because only a schedule runs the service. Absent while that is paused. */
+    isScheduled?: true
     /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
     counts: {
       /** @min 0 */
@@ -3925,6 +3929,8 @@ export interface ServiceRow {
   project?: string
   /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
   phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+  /** The phase is `stopped` because only a schedule runs the service. Absent while that is paused. */
+  isScheduled?: true
   /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
   counts: {
     /** @min 0 */
@@ -4177,6 +4183,8 @@ export interface ServicesResponse {
     project?: string
     /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
     phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+    /** The phase is `stopped` because only a schedule runs the service. Absent while that is paused. */
+    isScheduled?: true
     /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
     counts: {
       /** @min 0 */
@@ -4219,6 +4227,8 @@ export interface ServicesResponse {
       /** @min 0 */
       atMs: number
     }
+    /** A schedule with its next and last run. */
+    schedule?: Schedule
     /** Only with `units=true`. */
     units?: readonly ServiceUnit[]
     /** `brief=true` has left out some units. */
@@ -4325,12 +4335,30 @@ export interface SiteLoss {
   survives: boolean
   /** The newest backup of the best target. Absent if there is none. */
   restore?: {
+    /** When the backup began, in Unix milliseconds. */
+    startedMs: number
+    /** The volumes that it has. Absent if there are over 1,000. */
+    volumes?: readonly string[]
     /** The time since the backup began. */
     lossMs: number
     /** The data that it should have, and does not: `VOLUME`, or `SERVICE:PATH`. */
     lacks: readonly string[]
     /** The data that it leaves out on purpose. */
     excluded: readonly string[]
+    /** Those of both that the next backup will not have either. */
+    leftOut: readonly {
+      /** `VOLUME`, or `SERVICE:PATH`. */
+      name: string
+      reason:
+        | 'removed-machine'
+        | 'anonymous'
+        | 'host-path'
+        | 'uploaded'
+        | 'driver'
+        | 'per-machine'
+        | 'disposable'
+        | 'excluded'
+    }[]
     /** The time since a backup of its target was last read back. */
     verifiedAgoMs?: number
     /** The last attempt to read a backup back has failed. */

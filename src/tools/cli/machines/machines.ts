@@ -99,7 +99,8 @@ function printUnregistered(
   environment.stderr(['next: start its node, or revoke its key: jangada machine rm MACHINE'])
 }
 
-function statusText({ status, drain, power, conditions }: MachineDetails): string {
+function statusText({ status, drain, power, conditions, isRebooting }: MachineDetails): string {
+  if (isRebooting) return 'rebooting'
   const powerText = status === 'off' ? 'waking' : 'switching off'
   return [
     status,
@@ -109,8 +110,13 @@ function statusText({ status, drain, power, conditions }: MachineDetails): strin
   ].join(', ')
 }
 
-function statusColour({ status, drain, conditions }: MachineDetails): Colour | undefined {
-  if (status === 'lost') return 'red'
+function statusColour({
+  status,
+  drain,
+  conditions,
+  isRebooting,
+}: MachineDetails): Colour | undefined {
+  if (status === 'lost') return isRebooting ? 'yellow' : 'red'
   if (status === 'off') return undefined
   return status === 'ready' && drain === null && conditions.length === 0 ? undefined : 'yellow'
 }

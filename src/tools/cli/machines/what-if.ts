@@ -1,3 +1,4 @@
+import { restoreRisks } from '../../../base/backups/restore-loss.ts'
 import { isJangadaError } from '../../../base/errors.ts'
 import { describeCluster, describeService, fails } from '../../../base/machines/prediction.ts'
 import { listNames } from '../../../base/text/text.ts'
@@ -73,19 +74,13 @@ function siteLines({ survives, restore }: SiteLoss): string[] {
       'There is no backup, so all data would be lost.',
       'next: jangada backup add URL, if there is no target; then: jangada backup run',
     ]
-  const { lossMs, lacks, excluded, verifiedAgoMs, hasFailedVerification, isBehind, isOnSite } =
-    restore
+  const { lossMs, lacks, excluded, verifiedAgoMs, hasFailedVerification } = restore
   const lines = [`A restore would lose the changes of the last ${durationText(lossMs)}.`]
   if (lacks.length > 0) lines.push(`The backup lacks ${lacks.join(', ')}.`)
   if (excluded.length > 0) lines.push(`The backup leaves out ${excluded.join(', ')} on purpose.`)
-  if (isOnSite)
-    lines.push(
-      'The backup is in a directory of one of the machines, and may be lost with them. Add a target elsewhere.',
-    )
-  if (isBehind) lines.push('A later backup has failed, or is overdue.')
-  if (hasFailedVerification) lines.push('The last attempt to read the backup back has failed.')
-  else if (verifiedAgoMs === undefined) lines.push('No backup has been read back yet.')
-  else lines.push(`A backup was last read back ${durationText(verifiedAgoMs)} ago.`)
+  lines.push(...restoreRisks(restore))
+  if (!hasFailedVerification && verifiedAgoMs !== undefined)
+    lines.push(`A backup was last read back ${durationText(verifiedAgoMs)} ago.`)
   return survives ? lines : [...lines, 'next: jangada backup ls']
 }
 

@@ -3,10 +3,12 @@ import { JangadaError } from '../../../base/errors.ts'
 import { globMatches } from '../../../base/text/glob.ts'
 import { subStateText } from '../../../base/units/run-text.ts'
 import { hasCompleted, isActive } from '../../../base/units/run.ts'
+import { shownPhase } from '../../../base/units/services.ts'
 import type { ServicesResponse, ServiceUnit } from '../../../node/api/services/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 import { defineCommand } from '../command.ts'
 import { countText } from '../format.ts'
+import { runsText } from '../jobs/schedule.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
@@ -20,7 +22,7 @@ type Service = ServicesResponse['services'][number]
 /** A cell lists this many machines or addresses, so that a line stays short with thousands of replicas. */
 const itemsMax = 3
 
-const phaseColours: Readonly<Partial<Record<Service['phase'], Colour>>> = {
+const phaseColours: Readonly<Partial<Record<Service['phase'] | 'scheduled', Colour>>> = {
   progressing: 'yellow',
   paused: 'red',
   blocked: 'red',
@@ -44,7 +46,9 @@ function listText(all: readonly string[], isPartial = false): string {
 const revisionText = ({ revision, isBeingRemoved }: ServiceUnit): string =>
   String(revision ?? (isBeingRemoved ? 'removed' : 'other'))
 
-function phaseText({ phase, counts: { wanted, updated, completed } }: Service): string {
+function phaseText(service: Service): string {
+  const phase = shownPhase(service)
+  const { wanted, updated, completed } = service.counts
   if (phase === 'ready' && completed === wanted) return 'completed'
   return updated < wanted ? `${phase} (${updated} of ${wanted} updated)` : phase
 }
@@ -55,8 +59,11 @@ const launchedUnits = ({ units = [] }: Service): readonly ServiceUnit[] =>
 const serviceColumns: readonly Column<Service>[] = [
   { name: 'service', cell: ({ name }) => shortNameOf(name) },
   { name: 'project', isExtra: true, cell: ({ project = '' }) => project },
-  { name: 'status', cell: phaseText, colour: ({ phase }) => phaseColours[phase] },
-  { name: 'ready', cell: ({ counts }) => `${counts.ready}/${counts.wanted}` },
+  { name: 'status', cell: phaseText, colour: (row) => phaseColours[shownPhase(row)] },
+  {
+    name: 'ready',
+    cell: ({ counts, schedule }) => (schedule ? '' : `${counts.ready}/${counts.wanted}`),
+  },
   { name: 'revision', cell: (row) => listText(launchedUnits(row).map(revisionText)) },
   {
     name: 'machines',
@@ -173,15 +180,20 @@ export const ps = defineCommand({
         ? await listNamed(node, names)
         : await node.listServices({ units: true, brief: !args.json })
     const services = response.services.filter(
-      ({ phase }) => all || names.length > 0 || phase !== 'stopped',
+      (service) => all || names.length > 0 || shownPhase(service) !== 'stopped',
     )
     if (args.json) return printJson(environment, { ...response, services })
+    const runs = services.flatMap(({ schedule }) =>
+      schedule && args.legend ? runsText(schedule, environment.wallMs()) : [],
+    )
     if (names.length > 0) {
       const units = services.flatMap((service) => service.units ?? [])
-      return printTable(args, unitColumns, units, 'these services have no units')
+      printTable(args, unitColumns, units, 'these services have no units')
+      return environment.stderr(runs)
     }
     const emptyMessage = 'no service runs\nnext: jangada compose up, or jangada start FILE'
     printTable(args, serviceColumns, services, emptyMessage)
+    environment.stderr(runs)
     const hidden = response.services.length - services.length
     if (hidden > 0)
       environment.stderr([`not listed: ${countText(hidden, 'stopped service')}; add --all`])

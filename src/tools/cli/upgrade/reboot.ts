@@ -1,3 +1,4 @@
+import { describeReboot } from '../../../base/machines/maintenance-text.ts'
 import { rebootMsMax } from '../../../base/machines/status.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { RebootResponse } from '../../../node/api/operation-response-schemas.ts'
@@ -53,7 +54,7 @@ export const reboot = defineCommand({
     else response = await node.getReboot()
     response = await follow(args, response, block)
     if (json) printJson(environment, response)
-    else environment.printLines(describeOutcome(response))
+    else environment.printLines(describeReboot(response))
     const hasSkipped = !cancel && response.machines.some(({ state }) => state === 'skipped')
     if (response.reboot?.state === 'failed' || hasSkipped) args.setExitCode(1)
   },
@@ -138,18 +139,4 @@ function describeProgress(response: RebootResponse): string[] {
   })
   const reason = response.reboot?.state === 'running' ? response.reboot.reason : ''
   return reason === '' ? lines : [...lines, `  waiting: ${reason}`]
-}
-
-function describeOutcome({ reboot: last, machines }: RebootResponse): string[] {
-  if (last === null) return ['no reboot yet', 'next: jangada machine reboot --all']
-  if (last.state === 'running') return ['the reboot continues', 'next: jangada machine reboot']
-  if (last.state === 'failed') {
-    return [
-      `the reboot has stopped: ${last.reason}`,
-      'next: correct this, and run "jangada machine reboot --resume", or end it with --cancel',
-    ]
-  }
-  const left = machines.flatMap(({ name, state }) => (state === 'rebooted' ? [] : name))
-  const end = last.isCancelled ? 'the reboot was cancelled' : 'the reboot has ended'
-  return [left.length === 0 ? 'the reboot is complete' : `${end}; not rebooted: ${listNames(left)}`]
 }

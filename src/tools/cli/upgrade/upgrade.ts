@@ -1,4 +1,3 @@
-import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { machinesWithBinary, readBinaryInfo } from '../../../base/machines/binaries.ts'
 import {
@@ -7,6 +6,7 @@ import {
   imageNameFor,
   rootImageOf,
 } from '../../../base/machines/image-manifest.ts'
+import { describeUpgrade, describeUpgradeTurn } from '../../../base/machines/maintenance-text.ts'
 import type {
   ImagePlanResponse,
   UpgradeResponse,
@@ -34,20 +34,10 @@ const columnsFor = ({
   { name: 'machine', cell: ({ name }) => name },
   { name: 'role', cell: ({ role }) => role },
   { name: 'version', cell: ({ version }) => version },
-  { name: 'state', cell: (row) => describeState(row, upgrade) },
+  { name: 'state', cell: (row) => describeUpgradeTurn(row, upgrade) },
   { name: 'arch', isExtra: true, cell: ({ architecture }) => architecture },
   { name: 'id', isExtra: true, cell: ({ id }) => id },
 ]
-
-function describeState(
-  { isUpgraded, isCurrent, status, skipReason }: MachineRow,
-  upgrade: UpgradeResponse['upgrade'],
-): string {
-  if (isUpgraded) return 'upgraded'
-  if (skipReason !== undefined) return `not rebooted: ${skipReason}`
-  if (isCurrent) return upgrade?.state === 'failed' ? 'failed' : 'upgrading'
-  return status === 'ready' ? 'waiting' : `${status}; upgraded when it comes back`
-}
 
 const followOptions = {
   block: {
@@ -362,40 +352,7 @@ function printStatus(args: GlobalArguments & TableArguments, response: UpgradeRe
     return
   }
   printTable(args, columnsFor(response), machines)
-  environment.printLines(describeUpgrade(upgrade, environment.wallMs()))
-}
-
-type Upgrade = NonNullable<UpgradeResponse['upgrade']>
-
-function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
-  const { image, from, to, state, reason, isBack = false } = upgrade
-  const what = `${isBack ? 'rollback' : 'upgrade'}${image === undefined ? '' : ` of the image ${image}`} from ${from.version} to ${to.version}`
-  switch (state) {
-    case 'running':
-      return [`${what} ${reason === '' ? 'is in progress' : reason}`]
-    case 'paused':
-      return [`${what} is paused`, 'next: jangada cluster upgrade resume']
-    case 'failed':
-      return [
-        `${what} has failed: ${reason}`,
-        `next: jangada cluster upgrade resume${isBack ? '' : ', or jangada cluster upgrade back'}`,
-      ]
-    case 'done':
-      return [`${what} is complete`, ...describeRollbackWindow(upgrade, nowMs)]
-    default:
-      return assertNever(state)
-  }
-}
-
-function describeRollbackWindow(
-  { from, to, backUntilMs = 0 }: Upgrade,
-  nowMs: number,
-): readonly string[] {
-  if (to.featureLevel <= from.featureLevel || backUntilMs <= nowMs) return []
-  return [
-    `its new features are off for ${durationText(backUntilMs - nowMs)}, so that "jangada cluster upgrade back" works`,
-    'next: to use them now: jangada cluster upgrade accept',
-  ]
+  environment.printLines(describeUpgrade(upgrade, environment.wallMs(), durationText))
 }
 
 /** Prints the table whenever it changes, until the upgrade ends. */

@@ -15,6 +15,7 @@ import { putJob } from '../sample-jobs.ts'
 import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
 import { sampleForecast } from './sample-forecast.ts'
 import { judge } from './sample-shop.ts'
+import * as upkeep from './sample-upkeep.ts'
 
 const anonymous: AskOptions = { listener: 'plain' }
 const withToken = (bearer: string): AskOptions => ({ listener: 'tls', bearer })
@@ -57,9 +58,10 @@ async function visibleTexts(
   node: Node,
   client: AskOptions,
   secrets: readonly string[],
+  pages = urls,
 ): Promise<string[]> {
   let all = ''
-  for (const url of urls) all += (await open(node, url, client)).text
+  for (const url of pages) all += (await open(node, url, client)).text
   return secrets.filter((secret) => all.includes(secret))
 }
 
@@ -92,7 +94,7 @@ t.test(
     }
     node.store.put(keyspace.backupTargets.put(target, 'a'))
     const reader = withToken(await createTokenText(node, 'read'))
-    t.match((await open(node, '/', reader)).text, /Verified: <.*its cleanup has failed/)
+    t.match((await open(node, '/', reader)).text, />Verified<.*>verification failed</)
     for (const url of ['/', '/v1/status']) {
       const { text } = await open(node, url, reader)
       t.match(text, '"verifiedMs":4')
@@ -102,6 +104,100 @@ t.test(
       t.notMatch((await open(node, url, anonymous)).text, 'verifiedMs')
   },
 )
+
+/** The text that a person reads on the page. */
+async function shownOn(node: Node, url: string, client: AskOptions): Promise<string> {
+  const { text } = await open(node, url, client)
+  return text.replaceAll(/<script[^]*?<\/script>|<[^>]*>/g, ' ').replaceAll(/ +/g, ' ')
+}
+
+t.test('the page of backups says what a restore would bring back', async (t) => {
+  const node = await clusterFor(t)
+  const reader = withToken(await createTokenText(node, 'read'))
+  const shown = () => shownOn(node, '/backups', reader)
+  const putTarget = (changes: Partial<BackupTarget>): void => {
+    node.store.put(
+      keyspace.backupTargets.put(upkeep.sampleTarget(['db', 'shop_pgdata'], changes), 'a'),
+    )
+  }
+  t.match(await shown(), /There is no backup.*jangada backup add/)
+  putTarget({})
+  t.match(await shown(), /can be restored The backup is 7 h old.* saved db/)
+  putTarget({ machine: idOf(1), dueMs: 1 })
+  t.match(await shown(), /Backups 1 need attention.*not certain.*lost with them.*Target 1 overdue/)
+  await upkeep.addScheduledService(node)
+  upkeep.addBackups(node)
+  t.match(
+    await shown(),
+    /would lack 2 .* missing db Not in.* missing \S+reports In a host path.* saved shop_pgdata.* left out \S+cache/,
+  )
+})
+
+t.test(
+  'backups and upgrades need the scope read without limits, and targets the scope admin',
+  async (t) => {
+    const node = await clusterFor(t)
+    upkeep.addBackups(node)
+    await upkeep.addUpgrade(node)
+    await upkeep.addReboot(node, 12)
+    const forReaders = ['shop_uploads', 'backup failed', '0.6.2', 'no space', 'it is switched off']
+    const texts = [...forReaders, 'vault', 'storing']
+    const pages = ['/', '/backups', '/upgrade']
+    const monitor = withToken(await createTokenText(node, 'monitor'))
+    const limited = withToken(await createTokenText(node, 'deploy', { units: ['shop-*'] }))
+    for (const client of [anonymous, monitor, limited]) {
+      t.same(await visibleTexts(node, client, texts, pages), [])
+      for (const url of ['/backups', '/upgrade'])
+        t.equal((await open(node, url, client)).status, 403)
+    }
+    const deployer = withToken(await createTokenText(node, 'deploy'))
+    t.same(await visibleTexts(node, deployer, texts, pages), forReaders)
+    t.same(await visibleTexts(node, withToken(node.init.adminToken), texts, pages), texts)
+    t.match(await shownOn(node, '/', anonymous), 'An upgrade has stopped')
+    await node.ask('PATCH', '/v1/settings', { settings: { status: 'counts' } })
+    t.notMatch(await shownOn(node, '/', anonymous), /An upgrade|Upgrade 1/)
+  },
+)
+
+t.test(
+  'the page of an upgrade shows the turn of each machine, even without a quorum',
+  async (t) => {
+    const node = await clusterFor(t)
+    const reader = withToken(await createTokenText(node, 'read'))
+    await upkeep.addUpgrade(node)
+    await upkeep.addReboot(node, 12)
+    node.store.leadership = { ...node.store.leadership, hasQuorum: false }
+    const shown = await shownOn(node, '/upgrade', reader)
+    t.match(shown, /3 of 12 machines.*0.7.0 has failed: n2 has no space.*upgrade resume.*n2 failed/)
+    t.match(shown, /2 of 5 machines.*n8 rebooted n12 rebooting n1 waiting/)
+  },
+)
+
+t.test('a machine that reboots in its turn is lost only once the reboot has failed', async (t) => {
+  const node = await clusterFor(t)
+  const reader = withToken(await createTokenText(node, 'read'))
+  await upkeep.addReboot(node, 2)
+  t.match(await shownOn(node, '/volumes', reader), 'db n2 machine rebooting')
+  await upkeep.addReboot(node, 5)
+  for (const url of ['/', '/machines', '/members', '/machine?name=n5', '/unit?name=mail.service'])
+    t.match(await shownOn(node, url, anonymous), /n5 (voter |machine )?rebooting/, url)
+  t.match(await shownOn(node, '/', anonymous), '2 machines are lost')
+  await upkeep.addReboot(node, 5, { state: 'failed' })
+  t.match(await shownOn(node, '/', anonymous), /3 machines are lost.*n5 lost/)
+})
+
+t.test('a scheduled service shows its last and next run to those who have signed in', async (t) => {
+  const node = await clusterFor(t)
+  await upkeep.addScheduledService(node)
+  const own = withToken(await createTokenText(node, 'read', { units: ['reports-*'] }))
+  const other = withToken(await createTokenText(node, 'read', { units: ['shop-*'] }))
+  for (const url of ['/project?name=reports', '/unit?name=reports-daily@.service']) {
+    t.match(await shownOn(node, url, own), /Last run:? succeeded · 9 h ago Next run:? in \d/)
+    t.match(await shownOn(node, url, anonymous), 'daily scheduled')
+    t.notMatch((await open(node, url, anonymous)).text, /0 \/ 0|Lisbon/)
+  }
+  t.notMatch((await open(node, '/v1/services', other)).text, 'reports')
+})
 
 t.test('only readers without limits see the prediction', async (t) => {
   const node = await clusterFor(t)

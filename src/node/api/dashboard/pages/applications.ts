@@ -2,10 +2,11 @@
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { sumOf } from '../../../../base/collections/sum.ts'
 import { nameInProject } from '../../../../base/units/projects.ts'
-import { serviceOf, waitTexts } from '../../../../base/units/services.ts'
+import { serviceOf, shownPhase, waitTexts } from '../../../../base/units/services.ts'
 import { unknownProjectError } from '../../../workloads/projects/project-state.ts'
 import type { UnitRow, VolumesResponse } from '../../response-schemas.ts'
 import type { ServiceRow } from '../../services/response-schemas.ts'
+import { scheduleOf } from '../../services/rows.ts'
 import { addressesOf } from '../../services/units.ts'
 import { healthOf, problemsFirst, stateTextOf, worstOf } from '../health.ts'
 import { byName } from '../names.ts'
@@ -14,6 +15,7 @@ import type { ListedUnit } from '../unit-groups.ts'
 import type { ApplicationsPage, Health, HealthCounts, ProjectPage, ServiceItem } from '../views.ts'
 import { projectHistory } from './history.ts'
 import { volumeItems, volumesRequest } from './lists.ts'
+import { withRuns } from './schedules.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 import { readableEvent, revisionOf } from './source.ts'
 import { readableImageName } from '../../../../base/units/blobs.ts'
@@ -94,12 +96,12 @@ function waitText(source: PageSource, { status }: Service): string {
   return `${unit} ${waitTexts[kind]}${mayRead(source) ? `: ${reason}` : ''}`
 }
 
-function stateOf({ status, units, counts }: Service): string {
-  if (status !== undefined) return status.phase
+function stateOf({ status, units, counts }: Service, { rebooting }: Overview): string {
+  if (status !== undefined) return shownPhase(status)
   const worst = worstOf(counts)
   const unit = units.find(({ health, rows }) => health === worst && rows.length > 0)
   const row = unit?.rows.find((each) => healthOf(each) === worst)
-  return row === undefined ? 'no instances' : stateTextOf(row)
+  return row === undefined ? 'no instances' : stateTextOf(row, rebooting)
 }
 
 function firstAddresses(source: PageSource, { units }: Service): string[] {
@@ -138,8 +140,9 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
     project: status?.project ?? null,
     content: imageOf(service),
     health: healthOfService(service),
-    state: stateOf(service),
+    state: stateOf(service, source.overview),
     progress: { wanted, updated, ready },
+    hasSchedule: status !== undefined && scheduleOf(status, source.live.schedules) !== undefined,
     waitsFor: waitText(source, service),
     revisions: [...new Set(revisions)].toSorted((a, b) => a - b),
     addresses: firstAddresses(source, service),
@@ -158,6 +161,7 @@ export function applicationItem(source: PageSource, application: Project | Servi
     ...(items[services.indexOf(worstServiceOf(application))] as ServiceItem),
     name,
     content: services.map((each) => nameInProject(name, each.name)).join(', '),
+    hasSchedule: items.every(({ hasSchedule }) => hasSchedule),
     counts: sums(items.map(({ counts }) => counts)),
     progress: sums(items.map(({ progress }) => progress)),
     revisions: [...new Set(items.flatMap(({ revisions }) => revisions))].toSorted((a, b) => a - b),
@@ -191,10 +195,15 @@ export function projectPage(source: PageSource): ProjectPage {
   return {
     kind: 'project',
     project: applicationItem(source, project),
-    services: project.services.map((each) => serviceItem(source, each)),
+    services: project.services.map((each) => withRuns(source, serviceItem(source, each))),
     instances: instancesOf(source, rowsOf(project.services.flatMap(({ units }) => units))),
     history: projectHistory(source, name),
-    volumes: all && volumeItems(all.volumes.filter(({ units }) => units.some(isOwn))),
+    volumes:
+      all &&
+      volumeItems(
+        source,
+        all.volumes.filter(({ units }) => units.some(isOwn)),
+      ),
     events: latestEvents(
       source,
       // If the message is hidden, so is its project.

@@ -5,15 +5,16 @@ import type { AlertRow, AlertsResponse, SilencesResponse } from '../../alerts/re
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { addressRows } from '../../network/address-rows.ts'
 import { memberRows } from '../../rows.ts'
-import { backupSummary } from '../../status/backup-rows.ts'
 import { countHealths, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage } from '../views.ts'
 import { applicationItem, applicationsOf, servicesOf } from './applications.ts'
+import { backupTargetItems } from './backups.ts'
 import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
 import { machineTileBuilder } from './machines.ts'
-import { visibilityFor, latestEvents, mayRead, pageOf, type PageSource } from './source.ts'
+import { visibilityFor, latestEvents, pageOf, type PageSource } from './source.ts'
+import { unfinishedMaintenance } from './upgrade.ts'
 
 const applicationsMax = 8
 const jobsMax = 5
@@ -23,7 +24,9 @@ const silencesMax = 10
 export function clusterPage(source: PageSource): ClusterPage {
   const { overview, member } = source
   const { records } = overview
-  const machines = countHealths(overview.machines, machineHealthOf)
+  const machines = countHealths(overview.machines, (each) =>
+    machineHealthOf(each, overview.rebooting),
+  )
   const voters = memberRows(records, member).filter(({ role }) => role === 'voter')
   const ready = voters.filter(
     ({ machineId }) => records.machines.get(machineId)?.status === 'ready',
@@ -74,7 +77,6 @@ function buildDetails(
     dependsOn: source.live.silences.revision,
   }
   const { silences = [] } = source.getCached<SilencesResponse>(request).value ?? {}
-  const targets = mayRead(source) && !overview.isLimited ? source.live.backupTargets.values : []
   return {
     silences: pageOf(silences, 1, (silence) => silence, silencesMax),
     alerts: pageOf(alerts, 1, (alert) => alert, alertsMax),
@@ -82,7 +84,8 @@ function buildDetails(
     addresses: addressRows(source.live.addresses.values, overview.records.machines).map(
       ({ address, holder }) => ({ address, holder: holder && (holder.name ?? 'another machine') }),
     ),
-    backups: targets.map(backupSummary),
+    backups: backupTargetItems(source),
+    maintenance: unfinishedMaintenance(source),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
     applications: pageOf(
       applicationsOf(overview),

@@ -8,10 +8,11 @@ import type { JobAndStatus } from '../../../workloads/jobs/decisions.ts'
 import type { JobInterruption, JobResult, JobResultLine } from '../../jobs/response-schemas.ts'
 import { excludedMachinesOf } from '../../jobs/reads.ts'
 import type { ScheduleRow } from '../../jobs/schedule-response-schemas.ts'
-import type { FailedRow, Health, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
-import type { MachinePage, ScheduleItem } from '../views.ts'
+import type { FailedRow, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
+import type { MachinePage } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { progressGraphs, roundRate } from './job-graphs.ts'
+import { healthOfState, scheduleItem } from './schedules.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 import { whyOf } from './units.ts'
 import { withRemedy } from '../../../../base/text/reasons.ts'
@@ -19,23 +20,6 @@ import { withRemedy } from '../../../../base/text/reasons.ts'
 /** The length of each list on the page of a job. */
 const listedMax = 8
 const textLengthMax = 200
-
-const healthOfState: Readonly<Record<JobItem['state'], Health>> = {
-  running: 'good',
-  waiting: 'waiting',
-  blocked: 'bad',
-  stopping: 'off',
-  succeeded: 'good',
-  failed: 'bad',
-  stopped: 'off',
-}
-
-const healthOfOutcome = {
-  started: 'off',
-  skipped: 'off',
-  missed: 'waiting',
-  failed: 'bad',
-} as const
 
 function stateOf({ job, status }: JobAndStatus): JobItem['state'] {
   if (status.state !== 'running') return status.state
@@ -110,21 +94,6 @@ function schedulesOf(source: PageSource): JobsPage['schedules'] {
     .map(scheduleItem)
     .filter(({ name, lastRun }) => matches(source.query, lastRun?.health ?? 'off', () => [name]))
   return listed && pageOf(listed, 1, (item) => item)
-}
-
-function scheduleItem({
-  name,
-  cron,
-  timeZone,
-  nextMs,
-  lastRun,
-  lastJob,
-}: ScheduleRow): ScheduleItem {
-  if (lastRun === null) return { name, cron, timeZone, nextMs, lastRun }
-  const job = lastRun.outcome === 'started' ? lastJob : null
-  const health = job === null ? healthOfOutcome[lastRun.outcome] : healthOfState[job.state]
-  const run = { atMs: lastRun.scheduledMs, health, state: job?.state ?? lastRun.outcome }
-  return { name, cron, timeZone, nextMs, lastRun: { ...run, job: job?.name ?? null } }
 }
 
 export function jobPage(source: PageSource): JobPage {

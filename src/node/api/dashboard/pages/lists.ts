@@ -87,9 +87,13 @@ const copyStates = {
   stale: ['bad', 'no recent copy'],
 } as const
 
-function volumeState({ status, copies, operation }: VolumeRow): readonly [Health, string] {
+function volumeState(
+  { status, copies, operation }: VolumeRow,
+  isRebooting = false,
+): readonly [Health, string] {
   if (operation !== undefined && operation.phase !== 'failed' && operation.phase !== 'ready')
     return ['waiting', `${operation.kind}: ${operation.phase}`]
+  if (isRebooting) return ['waiting', 'machine rebooting']
   if (status === 'missing') return ['bad', status]
   if (status !== 'ready') return [status === 'off' ? 'off' : 'bad', `machine ${status}`]
   return copyStates[copies === undefined ? 'recent' : copyStateOf(copies)]
@@ -116,10 +120,15 @@ export const volumesRequest = ({ live }: PageSource, dependsOn?: number): Cached
   ].join(),
 })
 
-export const volumeItems = (volumes: readonly VolumeRow[], page?: number): VolumesPage['volumes'] =>
+export const volumeItems = (
+  { overview }: PageSource,
+  volumes: readonly VolumeRow[],
+  page?: number,
+): VolumesPage['volumes'] =>
   pageOf(problemsFirst(volumes, volumeHealth), page, (volume) => {
     const { name, machine, machineName, driver, units, sinceMs, copies } = volume
-    const [health, state] = volumeState(volume)
+    const isRebooting = volume.status === 'lost' && overview.rebooting.has(machine)
+    const [health, state] = volumeState(volume, isRebooting)
     return {
       name,
       driver,
@@ -144,7 +153,7 @@ export function volumesPage(source: PageSource): Page {
   const listed = response.volumes.filter((volume) =>
     matches(query, volumeHealth(volume), () => [volume.name, volume.machineName ?? '']),
   )
-  return { kind: 'volumes', volumes: volumeItems(listed, query.page) }
+  return { kind: 'volumes', volumes: volumeItems(source, listed, query.page) }
 }
 
 const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({

@@ -24,7 +24,9 @@ function loadsOf(source: PageSource): Loads {
   return value === undefined ? new Map() : byMachine(value)
 }
 
-function stateOf({ status, drain, power, conditions = [] }: MachineRecord): string {
+function stateOf(machine: MachineRecord, rebooting: ReadonlySet<string>): string {
+  const { id, status, drain, power, conditions = [] } = machine
+  if (rebooting.has(id)) return 'rebooting'
   if (power !== undefined) return status === 'ready' ? 'switching off' : power.state
   if (status !== 'ready') return status
   const texts = conditions.map(({ type, status: isTrue }) => (isTrue ? type : `not ${type}`))
@@ -47,14 +49,15 @@ const percentOf = (part: number | undefined, whole: number): number | null =>
 export function machineTileBuilder(source: PageSource): (machine: MachineRecord) => MachineTile {
   const roles = rolesOf(source)
   const loads = loadsOf(source)
+  const { rebooting } = source.overview
   return (machine) => {
     const { id, name, status, cpus, memoryBytes } = machine
     const load = status === 'ready' ? loads.get(id) : undefined
     return {
       id,
       name,
-      health: machineHealthOf(machine),
-      state: stateOf(machine),
+      health: machineHealthOf(machine, rebooting),
+      state: stateOf(machine, rebooting),
       role: roles.get(id) ?? 'worker',
       cpu: percentOf(load?.cpuCores, cpus),
       memory: percentOf(load?.memoryBytes, memoryBytes),
@@ -76,16 +79,17 @@ const itemOf = (machine: MachineRecord, tile: MachineTile): MachineItem => ({
 export function machinesPage(source: PageSource): MachinesPage {
   const { query, overview } = source
   const tileOf = machineTileBuilder(source)
+  const health = (machine: MachineRecord) => machineHealthOf(machine, overview.rebooting)
   const listed = overview.machines.filter((machine) =>
-    matches(query, machineHealthOf(machine), () => [
+    matches(query, health(machine), () => [
       machine.name,
       machine.id,
       machine.address,
-      stateOf(machine),
+      stateOf(machine, overview.rebooting),
       ...labelsOf(machine),
     ]),
   )
-  const sorted = problemsFirst(listed, machineHealthOf)
+  const sorted = problemsFirst(listed, health)
   return {
     kind: 'machines',
     machines: pageOf(sorted, query.page, (machine) => itemOf(machine, tileOf(machine))),
@@ -142,7 +146,8 @@ export function membersPage(source: PageSource): MembersPage {
     term: member.term,
     summary: quorum?.summary ?? '',
     members: memberRows(overview.records, member).map(({ id, machineId, name, address }) => {
-      const state = overview.records.machines.get(machineId)?.status ?? 'left'
+      const status = overview.records.machines.get(machineId)?.status ?? 'left'
+      const state = overview.rebooting.has(machineId) ? 'rebooting' : status
       const report = quorum?.members.find((each) => each.id === id)
       return {
         id,
@@ -150,11 +155,20 @@ export function membersPage(source: PageSource): MembersPage {
         state,
         machine: { id: machineId, name },
         role: roles.get(machineId) ?? 'standby',
-        health: state !== 'ready' ? 'bad' : report?.isReachable === false ? 'waiting' : 'good',
+        health: memberHealthOf(state, report),
         progress: report === undefined ? '' : progressOf(report),
       }
     }),
   }
+}
+
+function memberHealthOf(
+  state: MachineRecord['status'] | 'rebooting',
+  report: QuorumRow | undefined,
+): MachineTile['health'] {
+  if (state === 'rebooting') return 'waiting'
+  if (state !== 'ready') return 'bad'
+  return report?.isReachable === false ? 'waiting' : 'good'
 }
 
 function progressOf({ isReachable, silentMs, lagEntries }: QuorumRow): string {

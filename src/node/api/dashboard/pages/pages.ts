@@ -3,12 +3,14 @@ import { awaitsOperator } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
 import type { PageChrome, Page, PageName } from '../views.ts'
 import { applicationsPage, projectPage } from './applications.ts'
+import { backupsPage, backupTargetItems } from './backups.ts'
 import { clusterPage } from './cluster.ts'
 import { jobPage, jobsPage, runningJobs } from './jobs.ts'
 import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
 import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
 import { unitPage } from './units.ts'
+import { unfinishedMaintenance, upgradePage } from './upgrade.ts'
 import { whatIfPage } from './what-if.ts'
 
 const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
@@ -24,7 +26,9 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   members: membersPage,
   boots: bootsPage,
   volumes: volumesPage,
+  backups: backupsPage,
   'what-if': whatIfPage,
+  upgrade: upgradePage,
   keys: keysPage,
   settings: settingsPage,
 }
@@ -35,9 +39,13 @@ export function problemCounts(source: PageSource): PageChrome['problems'] {
   const { overview, live } = source
   const admissions = mayRead(source) && !overview.isLimited ? live.admissions.values : []
   return {
-    machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
+    machines: overview.machines.filter(
+      (machine) => machineHealthOf(machine, overview.rebooting) === 'bad',
+    ).length,
     applications: overview.unitIndex.total.bad,
     jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
+    backups: backupTargetItems(source).filter(({ health }) => health === 'bad').length,
+    upgrade: unfinishedMaintenance(source).filter(({ health }) => health === 'bad').length,
     boots: admissions.filter(awaitsOperator).length,
   }
 }

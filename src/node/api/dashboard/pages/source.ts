@@ -126,7 +126,7 @@ export function instancesOf(
     name: row.name,
     machine: row.machine === null ? null : machineLink(source, row.machine),
     health: healthOf(row),
-    state: stateTextOf(row),
+    state: stateTextOf(row, source.overview.rebooting),
     desired: row.desired,
     image: readableImageName(row.image ?? ''),
     restarts: row.restarts,

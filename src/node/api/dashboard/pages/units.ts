@@ -16,6 +16,7 @@ import { projectHistory, projectRevision, unitHistory } from './history.ts'
 import { instancesOf, latestEvents, mayRead, type PageSource } from './source.ts'
 import { isTemplate } from '../../../../core/units/names.ts'
 import { unitsOfEvent } from '../../../../core/records/event-filter.ts'
+import { withRuns } from './schedules.ts'
 
 /**
  * The maximum number of units that one dashboard action, such as stop, may change. The browser sends one request per
@@ -50,7 +51,7 @@ export function unitPage(source: PageSource): UnitPage {
     project === null ? unitHistory(source, name) : projectHistory(source, project)
   return {
     kind: 'unit',
-    service: { ...serviceItem(source, service), project },
+    service: withRuns(source, { ...serviceItem(source, service), project }),
     isTemplate: isTemplate(name),
     template: isService || job !== null ? null : serviceOf(name),
     job,

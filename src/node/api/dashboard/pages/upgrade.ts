@@ -1,0 +1,110 @@
+/** The page of the last upgrade and the last rolling reboot. Both give each machine a turn. */
+import {
+  describeReboot,
+  describeUpgrade,
+  describeUpgradeTurn,
+} from '../../../../base/machines/maintenance-text.ts'
+import { toRebootResponse } from '../../cluster/reboot.ts'
+import type { RebootResponse, UpgradeResponse } from '../../operation-response-schemas.ts'
+import { countHealths, problemsFirst } from '../health.ts'
+import type { Health, MaintenanceItem, Page, TurnItem } from '../views.ts'
+import {
+  getCachedOrThrow,
+  loadingNotice,
+  pageOf,
+  type PageSource,
+  visibilityFor,
+} from './source.ts'
+
+const machinesPerPage = 50
+
+const healthOfState = {
+  running: 'waiting',
+  paused: 'waiting',
+  failed: 'bad',
+  done: 'good',
+} as const
+const stateTexts = { running: 'is in progress', paused: 'is paused', failed: 'has stopped' }
+const healthOfRebootTurn = {
+  waiting: 'off',
+  draining: 'waiting',
+  rebooting: 'waiting',
+  failed: 'bad',
+  rebooted: 'good',
+  skipped: 'off',
+} as const
+
+/** Says no more than the public `/status`. */
+export function unfinishedMaintenance(source: PageSource): { health: Health; text: string }[] {
+  if (visibilityFor(source) !== 'full') return []
+  const { upgrade, reboot } = source.live.maintenance
+  const states = { 'An upgrade': upgrade?.state, 'A rolling reboot': reboot?.state }
+  return Object.entries(states).flatMap(([subject, state = 'done']) =>
+    state === 'done'
+      ? []
+      : { health: healthOfState[state], text: `${subject} ${stateTexts[state]}` },
+  )
+}
+
+export function upgradePage(source: PageSource): Page {
+  const { upgrades, reboots, machinesRevision } = source.live
+  const { value: upgrade } = getCachedOrThrow<UpgradeResponse>(source, {
+    url: '/v1/upgrade',
+    maxAgeMs: 5000,
+    dependsOn: `${upgrades.revision} ${machinesRevision}`,
+  })
+  if (upgrade === undefined) return loadingNotice
+  // The route of the reboot needs a quorum, and this page matters most when a turn has cost the quorum.
+  const record = reboots.get('current')?.value
+  const reboot = record && rebootItem(source, toRebootResponse(record, source.overview.records))
+  return { kind: 'upgrade', upgrade: upgradeItem(source, upgrade), reboot: reboot ?? null }
+}
+
+const hoursText = (ms: number): string => `up to ${Math.ceil(ms / 3_600_000)} h`
+
+function upgradeItem(
+  source: PageSource,
+  { upgrade, machines }: UpgradeResponse,
+): MaintenanceItem | null {
+  if (upgrade === null) return null
+  const health = healthOfState[upgrade.state]
+  const [summary = '', ...notes] = describeUpgrade(upgrade, source.nowMs, hoursText)
+  const turns = machines.map((machine): TurnItem => {
+    const { id, name, version, isUpgraded, isCurrent } = machine
+    const untilUpgraded = isCurrent ? health : 'off'
+    const state = describeUpgradeTurn(machine, upgrade)
+    return { id, name, version, state, health: isUpgraded ? 'good' : untilUpgraded }
+  })
+  return { health, summary, notes, startedMs: upgrade.startedMs, ...progressOf(source, turns) }
+}
+
+function rebootItem(source: PageSource, response: RebootResponse): MaintenanceItem | null {
+  const { reboot, machines } = response
+  if (reboot === null) return null
+  const [summary = '', ...next] = describeReboot(response)
+  const waits = reboot.reason === '' ? [] : [`waiting: ${reboot.reason}`]
+  const turns = machines.map(({ id, name, state, skipReason }) => ({
+    id,
+    name,
+    health: healthOfRebootTurn[state],
+    state: skipReason === undefined ? state : `left out: ${skipReason}`,
+  }))
+  const isPartial = reboot.state === 'done' && machines.some(({ state }) => state !== 'rebooted')
+  return {
+    health: isPartial ? 'off' : healthOfState[reboot.state],
+    summary,
+    notes: reboot.state === 'running' ? waits : next,
+    startedMs: null,
+    ...progressOf(source, turns),
+  }
+}
+
+/** A list of several pages begins with the machine whose turn it is. */
+function progressOf({ query }: PageSource, turns: readonly TurnItem[]) {
+  const sorted =
+    turns.length > machinesPerPage ? problemsFirst(turns, ({ health }) => health) : turns
+  return {
+    counts: countHealths(turns, ({ health }) => health),
+    machines: pageOf(sorted, query.page, (turn) => turn, machinesPerPage),
+  }
+}
