@@ -16,6 +16,7 @@ import type { ApplicationsPage, Health, HealthCounts, ProjectPage, ServiceItem }
 import { projectHistory } from './history.ts'
 import { volumeItems, volumesRequest } from './lists.ts'
 import { withRuns } from './schedules.ts'
+import { requestGraphs } from './request-graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 import { readableEvent, revisionOf } from './source.ts'
 import { readableImageName } from '../../../../base/units/blobs.ts'
@@ -204,6 +205,7 @@ export function projectPage(source: PageSource): ProjectPage {
         source,
         all.volumes.filter(({ units }) => units.some(isOwn)),
       ),
+    requests: requestGraphs(source, name, project.services),
     events: latestEvents(
       source,
       // If the message is hidden, so is its project.
