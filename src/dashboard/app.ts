@@ -8,6 +8,7 @@ import { type Markup, tags } from './html.ts'
 import { applicationsPage, projectPage } from './pages/applications.ts'
 import { backupsPage } from './pages/backups.ts'
 import { clusterPage } from './pages/cluster.ts'
+import { hostsPage } from './pages/hosts.ts'
 import { jobPage, jobsPage } from './pages/jobs.ts'
 import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
 import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
@@ -22,6 +23,7 @@ const { a, div, footer, header, img, main, nav, span } = tags
 const dailyTabs = {
   cluster: 'Cluster',
   applications: 'Applications',
+  hosts: 'Hosts',
   jobs: 'Jobs',
   machines: 'Machines',
   volumes: 'Volumes',
@@ -106,6 +108,8 @@ function pageOf({ page, frame }: View): Markup {
       return projectPage(page, frame)
     case 'unit':
       return unitPage(page, frame)
+    case 'hosts':
+      return hostsPage(page)
     case 'jobs':
       return jobsPage(page)
     case 'job':

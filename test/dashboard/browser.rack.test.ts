@@ -194,8 +194,9 @@ t.test('a person follows a rolling reboot from the first page', async (t) => {
   t.teardown(() => void node.store.put({ kind: 'delete', key: keyspace.reboots.key('current') }))
   await page.goto(`${origin}/`)
   await upkeep.addReboot(node, 12)
-  await Promise.all([page.waitForNavigation(), click(page, 'a::-p-text(A rolling reboot)')])
   await seeText(page, 'rebooting')
+  await Promise.all([page.waitForNavigation(), click(page, '.more [href="/upgrade"]')])
+  await seeText(page, '2 of 5 machines')
   t.equal(
     await page.evaluate('document.querySelector(".more [aria-current]").pathname'),
     '/upgrade',

@@ -9,7 +9,7 @@ import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
-import { mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
+import { age, mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
 import { runNotes } from '../schedules.ts'
 import { volumeTable } from './lists.ts'
 
@@ -43,8 +43,12 @@ export const serviceTable = (
     { title: 'Name', cell: linkOf },
     {
       title: 'State',
-      cell: ({ health, state, schedule }) =>
-        join(status(health, state), schedule && runNotes(schedule)),
+      cell: ({ health, state, sinceMs, schedule }) =>
+        join(
+          status(health, state),
+          sinceMs !== null && span({ class: 'note' }, 'began ', age(sinceMs, ' ago')),
+          schedule && runNotes(schedule),
+        ),
     },
     {
       title: 'Ready',
@@ -84,8 +88,8 @@ export const applicationsPage = ({ applications }: ApplicationsPage): Markup =>
 
 /** Shows how far a service is, and what it waits for. Nothing is shown for a service at rest. */
 export function progressBanner(service: ServiceItem): Markup | false {
-  const { health, state, progress, waitsFor } = service
-  if (!['progressing', 'paused', 'blocked'].includes(state)) return false
+  const { health, state, progress, waitsFor, sinceMs } = service
+  if (!['progressing', 'stalled', 'paused', 'blocked'].includes(state)) return false
   const { wanted, updated, ready } = progress
   // The status does not say which units are not ready. In an update, they are the newest ones.
   const done = Math.max(0, updated - (wanted - ready))
@@ -100,6 +104,7 @@ export function progressBanner(service: ServiceItem): Markup | false {
     p(
       b(shownProse(`${nameOf(service)} is ${state}`)),
       ` · ${counts.filter(Boolean).join(', ')}`,
+      sinceMs !== null && join(' · began ', age(sinceMs, ' ago')),
       note(waitsFor),
     ),
     progressBar(nameOf(service), parts, wanted === 0 ? 0 : Math.floor((100 * done) / wanted)),

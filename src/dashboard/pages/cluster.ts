@@ -6,7 +6,7 @@ import type { PageChrome, Paged } from '../../node/api/dashboard/views.ts'
 import { countText, numberText, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
-import { age, banner, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
+import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
 import { loadText, mayAct, note, shownProse, unitSquares } from '../parts.ts'
 import { SilenceForm, silenceList } from '../silences.ts'
 import { serviceTable } from './applications.ts'
@@ -31,9 +31,6 @@ export function clusterPage(page: ClusterPage, frame: PageChrome): Markup {
   const { details } = page
   return join(
     header({ class: 'verdict' }, h1(mark(health), verdict), numbersOf(page, frame)),
-    details?.maintenance.map((each) =>
-      banner(each.health, a({ href: urlOf('upgrade') }, each.text)),
-    ),
     details === undefined
       ? empty('The details of this cluster are not public. Sign in to see them.')
       : detailsOf(details, sumOf(page.machines), frame),
@@ -48,10 +45,15 @@ function verdictOf(
   if (frame.isCounting) return ['off', 'Counting the units…']
   const is = (count: number, noun: string, state: string): string[] =>
     count === 0 ? [] : [`${countText(count, noun)} ${count === 1 ? 'is' : 'are'} ${state}`]
-  const failures = [...is(machines.bad, 'machine', 'lost'), ...is(units.bad, 'unit', 'failing')]
+  const failures = [
+    ...is(details?.hostsDown ?? 0, 'host name', 'down'),
+    ...is(machines.bad, 'machine', 'lost'),
+    ...is(units.bad, 'unit', 'failing'),
+  ]
   if (failures.length > 0) return ['bad', failures.join(', ')]
   const [problem] = [
     ...is(details?.stuck ?? 0, 'service', 'paused or blocked'),
+    ...is(details?.stalled ?? 0, 'service', 'stalled'),
     ...is(details?.alerts.items[0]?.health === 'bad' ? firing : 0, 'alert', 'firing'),
   ]
   if (problem !== undefined) return ['bad', problem]
@@ -103,7 +105,18 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, silences, racks, addresses, backups, jobs, applications, events, graphs }: Details,
+  {
+    alerts,
+    silences,
+    operations,
+    racks,
+    addresses,
+    backups,
+    jobs,
+    applications,
+    events,
+    graphs,
+  }: Details,
   machines: number,
   frame: PageChrome,
 ): Markup {
@@ -113,6 +126,7 @@ function detailsOf(
   return join(
     alerts.total > 0 && alertList(alerts, maySilence),
     silences.total > 0 && silenceList(silences, maySilence),
+    operations.total > 0 && operationCard(operations),
     card(
       'Applications',
       applications.pages > 1 &&
@@ -153,6 +167,26 @@ function detailsOf(
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
   )
 }
+
+const operationCard = ({ items }: Details['operations']): Markup =>
+  card(
+    'In progress',
+    code('jangada status'),
+    ul(
+      { class: 'reasons' },
+      items.map(({ title, sinceMs, isStalled }) =>
+        li(
+          span({ class: 'status' }, mark(isStalled ? 'bad' : 'waiting')),
+          join(
+            title.replace(/^t/, 'T'),
+            ' began ',
+            age(sinceMs, ' ago'),
+            isStalled ? ', and makes no progress.' : '.',
+          ),
+        ),
+      ),
+    ),
+  )
 
 const alertList = ({ items, total }: Paged<AlertItem>, maySilence: boolean): Markup =>
   section(

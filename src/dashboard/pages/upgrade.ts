@@ -29,7 +29,7 @@ function maintenanceCard(title: string, item: MaintenanceItem | null, command: s
     title,
     join(
       `${numberText(good)} of ${countText(machines.total, 'machine')}`,
-      startedMs !== null && join(' · started ', age(startedMs, ' ago')),
+      ' · started ', age(startedMs, ' ago'),
     ),
     div(
       { class: 'turns' },

@@ -58,7 +58,7 @@ export interface UnitAddressesOptions
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
     Pick<LocalProxiesOptions, 'containers' | 'lastContainerList'>,
-    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
+    Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
   readonly networks: Networks

@@ -18,6 +18,7 @@ export const pagePaths = {
   events: '/events',
   members: '/members',
   boots: '/boots',
+  hosts: '/hosts',
   volumes: '/volumes',
   backups: '/backups',
   'what-if': '/what-if',
@@ -98,6 +99,7 @@ export type Page =
   | EventsPage
   | MembersPage
   | BootsPage
+  | HostsPage
   | VolumesPage
   | BackupsPage
   | WhatIfPage
@@ -198,6 +200,8 @@ export interface ServiceItem {
   readonly health: Health
   readonly state: string
   readonly progress: Readonly<Record<'wanted' | 'updated' | 'ready', number>>
+  /** Since when it is progressing. */
+  readonly sinceMs: number | null
   /** It runs only as the jobs of a schedule. */
   readonly hasSchedule: boolean
   /** Needs the scope `monitor`. Only the pages of its project and of the service have it. */
@@ -263,13 +267,19 @@ export interface ClusterPage {
         readonly addresses: readonly { readonly address: string; readonly holder: string | null }[]
         /** One for each target. Empty unless the viewer has the scope `read`, without limits. */
         readonly backups: readonly BackupTargetItem[]
-        /** The upgrade and the rolling reboot, unless they are complete. */
-        readonly maintenance: readonly { readonly health: Health; readonly text: string }[]
         /** The running jobs. */
         readonly jobs: Paged<JobItem>
         readonly applications: Paged<ServiceItem>
         /** The number of services that are paused or blocked. */
         readonly stuck: number
+        readonly stalled: number
+        readonly hostsDown: number
+        /** The drains, moves, backups, reboots and upgrades that are in progress. */
+        readonly operations: Paged<{
+          readonly title: string
+          readonly sinceMs: number
+          readonly isStalled: boolean
+        }>
         readonly events: readonly EventItem[]
         readonly graphs: readonly Graph[] | undefined
       }
@@ -547,6 +557,25 @@ export interface BootsPage {
   readonly silentNodes: readonly string[]
 }
 
+/** One route of a host name. */
+export interface HostItem {
+  readonly name: string
+  /** Null for a wildcard. */
+  readonly url: string | null
+  readonly services: readonly string[]
+  /** Null for a redirect. */
+  readonly ready: number | null
+  readonly health: Health
+  readonly state: string
+  readonly note: string
+  readonly certificate: Pick<HostItem, 'health' | 'state' | 'note'>
+}
+
+export interface HostsPage {
+  readonly kind: 'hosts'
+  readonly hosts: Paged<HostItem>
+}
+
 export interface VolumesPage {
   readonly kind: 'volumes'
   readonly volumes: Paged<{
@@ -621,7 +650,7 @@ export interface MaintenanceItem {
   readonly health: Health
   readonly summary: string
   readonly notes: readonly string[]
-  readonly startedMs: number | null
+  readonly startedMs: number
   readonly counts: HealthCounts
   readonly machines: Paged<TurnItem>
 }

@@ -65,6 +65,7 @@ export function serviceRow(
     phase: status.phase,
     counts,
     ...(waitsFor && { waitsFor }),
+    ...(status.progress && { progress: status.progress }),
     ...(registryDigest !== undefined && { registryDigest }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),

@@ -153,9 +153,9 @@ t.test(
     const deployer = withToken(await createTokenText(node, 'deploy'))
     t.same(await visibleTexts(node, deployer, texts, pages), forReaders)
     t.same(await visibleTexts(node, withToken(node.init.adminToken), texts, pages), texts)
-    t.match(await shownOn(node, '/', anonymous), 'An upgrade has stopped')
+    t.match(await shownOn(node, '/', anonymous), 'Upgrade 1 need attention')
     await node.ask('PATCH', '/v1/settings', { settings: { status: 'counts' } })
-    t.notMatch(await shownOn(node, '/', anonymous), /An upgrade|Upgrade 1/)
+    t.notMatch(await shownOn(node, '/', anonymous), 'Upgrade 1')
   },
 )
 

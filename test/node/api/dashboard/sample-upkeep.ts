@@ -106,6 +106,7 @@ export async function addReboot(
     sets: [],
     attempt: 1,
     absent: [],
+    startedMs: hoursAgo(0.1),
     ...changes,
   }
   store.put(

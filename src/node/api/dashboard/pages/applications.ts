@@ -2,7 +2,7 @@
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { sumOf } from '../../../../base/collections/sum.ts'
 import { nameInProject } from '../../../../base/units/projects.ts'
-import { serviceOf, shownPhase, waitTexts } from '../../../../base/units/services.ts'
+import { isStalled, serviceOf, shownPhase, waitTexts } from '../../../../base/units/services.ts'
 import { unknownProjectError } from '../../../workloads/projects/project-state.ts'
 import type { UnitRow, VolumesResponse } from '../../response-schemas.ts'
 import type { ServiceRow } from '../../services/response-schemas.ts'
@@ -48,8 +48,10 @@ const healthByPhase = {
   stopped: 'off',
 } as const
 
-const healthOfService = ({ status, counts }: Service): Health =>
-  status === undefined ? worstOf(counts) : healthByPhase[status.phase]
+function healthOfService({ status, counts }: Service): Health {
+  if (status === undefined) return worstOf(counts)
+  return isStalled(status) ? 'bad' : healthByPhase[status.phase]
+}
 
 function worstServiceOf(application: Project | Service): Service {
   if (!('services' in application)) return application
@@ -98,7 +100,7 @@ function waitText(source: PageSource, { status }: Service): string {
 }
 
 function stateOf({ status, units, counts }: Service, { rebooting }: Overview): string {
-  if (status !== undefined) return shownPhase(status)
+  if (status !== undefined) return isStalled(status) ? 'stalled' : shownPhase(status)
   const worst = worstOf(counts)
   const unit = units.find(({ health, rows }) => health === worst && rows.length > 0)
   const row = unit?.rows.find((each) => healthOf(each) === worst)
@@ -142,6 +144,7 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
     content: imageOf(service),
     health: healthOfService(service),
     state: stateOf(service, source.overview),
+    sinceMs: status?.progress?.sinceMs ?? null,
     progress: { wanted, updated, ready },
     hasSchedule: status !== undefined && scheduleOf(status, source.live.schedules) !== undefined,
     waitsFor: waitText(source, service),

@@ -10,8 +10,9 @@ import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './li
 import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
 import { unitPage } from './units.ts'
-import { unfinishedMaintenance, upgradePage } from './upgrade.ts'
+import { countFailedMaintenance, upgradePage } from './upgrade.ts'
 import { whatIfPage } from './what-if.ts'
+import { hostsPage } from './hosts.ts'
 
 const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   cluster: clusterPage,
@@ -20,6 +21,7 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   applications: applicationsPage,
   project: projectPage,
   unit: unitPage,
+  hosts: hostsPage,
   jobs: jobsPage,
   job: jobPage,
   events: eventsPage,
@@ -45,7 +47,7 @@ export function problemCounts(source: PageSource): PageChrome['problems'] {
     applications: overview.unitIndex.total.bad,
     jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
     backups: backupTargetItems(source).filter(({ health }) => health === 'bad').length,
-    upgrade: unfinishedMaintenance(source).filter(({ health }) => health === 'bad').length,
+    upgrade: countFailedMaintenance(source),
     boots: admissions.filter(awaitsOperator).length,
   }
 }

@@ -4,10 +4,11 @@ import {
   describeUpgrade,
   describeUpgradeTurn,
 } from '../../../../base/machines/maintenance-text.ts'
+import type { RebootRecord } from '../../../../core/records/schemas/upgrade.ts'
 import { toRebootResponse } from '../../cluster/reboot.ts'
-import type { RebootResponse, UpgradeResponse } from '../../operation-response-schemas.ts'
+import type { UpgradeResponse } from '../../operation-response-schemas.ts'
 import { countHealths, problemsFirst } from '../health.ts'
-import type { Health, MaintenanceItem, Page, TurnItem } from '../views.ts'
+import type { MaintenanceItem, Page, TurnItem } from '../views.ts'
 import {
   getCachedOrThrow,
   loadingNotice,
@@ -24,7 +25,6 @@ const healthOfState = {
   failed: 'bad',
   done: 'good',
 } as const
-const stateTexts = { running: 'is in progress', paused: 'is paused', failed: 'has stopped' }
 const healthOfRebootTurn = {
   waiting: 'off',
   draining: 'waiting',
@@ -35,15 +35,10 @@ const healthOfRebootTurn = {
 } as const
 
 /** Says no more than the public `/status`. */
-export function unfinishedMaintenance(source: PageSource): { health: Health; text: string }[] {
-  if (visibilityFor(source) !== 'full') return []
+export function countFailedMaintenance(source: PageSource): number {
+  if (visibilityFor(source) !== 'full') return 0
   const { upgrade, reboot } = source.live.maintenance
-  const states = { 'An upgrade': upgrade?.state, 'A rolling reboot': reboot?.state }
-  return Object.entries(states).flatMap(([subject, state = 'done']) =>
-    state === 'done'
-      ? []
-      : { health: healthOfState[state], text: `${subject} ${stateTexts[state]}` },
-  )
+  return [upgrade, reboot].filter((each) => each?.state === 'failed').length
 }
 
 export function upgradePage(source: PageSource): Page {
@@ -56,7 +51,7 @@ export function upgradePage(source: PageSource): Page {
   if (upgrade === undefined) return loadingNotice
   // The route of the reboot needs a quorum, and this page matters most when a turn has cost the quorum.
   const record = reboots.get('current')?.value
-  const reboot = record && rebootItem(source, toRebootResponse(record, source.overview.records))
+  const reboot = record && rebootItem(source, record)
   return { kind: 'upgrade', upgrade: upgradeItem(source, upgrade), reboot: reboot ?? null }
 }
 
@@ -78,9 +73,9 @@ function upgradeItem(
   return { health, summary, notes, startedMs: upgrade.startedMs, ...progressOf(source, turns) }
 }
 
-function rebootItem(source: PageSource, response: RebootResponse): MaintenanceItem | null {
-  const { reboot, machines } = response
-  if (reboot === null) return null
+function rebootItem(source: PageSource, reboot: RebootRecord): MaintenanceItem {
+  const response = toRebootResponse(reboot, source.overview.records)
+  const { machines } = response
   const [summary = '', ...next] = describeReboot(response)
   const waits = reboot.reason === '' ? [] : [`waiting: ${reboot.reason}`]
   const turns = machines.map(({ id, name, state, skipReason }) => ({
@@ -94,7 +89,7 @@ function rebootItem(source: PageSource, response: RebootResponse): MaintenanceIt
     health: isPartial ? 'off' : healthOfState[reboot.state],
     summary,
     notes: reboot.state === 'running' ? waits : next,
-    startedMs: null,
+    startedMs: reboot.startedMs,
     ...progressOf(source, turns),
   }
 }
