@@ -29,7 +29,8 @@ function maintenanceCard(title: string, item: MaintenanceItem | null, command: s
     title,
     join(
       `${numberText(good)} of ${countText(machines.total, 'machine')}`,
-      ' · started ', age(startedMs, ' ago'),
+      ' · started ',
+      age(startedMs, ' ago'),
     ),
     div(
       { class: 'turns' },

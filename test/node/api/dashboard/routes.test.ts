@@ -175,15 +175,16 @@ t.test(
 
 t.test('a machine that reboots in its turn is lost only once the reboot has failed', async (t) => {
   const node = await clusterFor(t)
-  const reader = withToken(await createTokenText(node, 'read'))
-  await upkeep.addReboot(node, 2)
-  t.match(await shownOn(node, '/volumes', reader), 'db n2 machine rebooting')
+  const volume = { name: 'spool', machine: idOf(5), driver: 'local', unit: 'mail.service' }
+  node.store.put(keyspace.volumes.put({ v: 1, ...volume, sinceMs: 1 }, idOf(5), volume.name))
   await upkeep.addReboot(node, 5)
-  for (const url of ['/', '/machines', '/members', '/machine?name=n5', '/unit?name=mail.service'])
-    t.match(await shownOn(node, url, anonymous), /n5 (voter |machine )?rebooting/, url)
-  t.match(await shownOn(node, '/', anonymous), '2 machines are lost')
-  await upkeep.addReboot(node, 5, { state: 'failed' })
-  t.match(await shownOn(node, '/', anonymous), /3 machines are lost.*n5 lost/)
+  const reader = withToken(await createTokenText(node, 'read'))
+  for (const url of ['/', '/machines', '/members', '/volumes', '/unit?name=browser@5.service'])
+    t.match(await shownOn(node, url, reader), /n5 (voter |machine )?rebooting/, url)
+  t.match(await shownOn(node, '/', anonymous), '1 machine is lost')
+  const failed = await clusterFor(t)
+  await upkeep.addReboot(failed, 5, { state: 'failed' })
+  t.match(await shownOn(failed, '/', anonymous), /2 machines are lost.*n5 lost/)
 })
 
 t.test('a scheduled service shows its last and next run to those who have signed in', async (t) => {
