@@ -34,6 +34,7 @@ import {
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
 import { runs } from '../support/unit-state.ts'
 import { brokenWords, click, confirm, fill, press, seeText, signIn } from './person.ts'
+import { addHosts } from '../node/api/dashboard/sample-hosts.ts'
 
 t.setTimeout(600_000)
 
@@ -44,6 +45,7 @@ const node = await sampleCluster(stop.signal, { staticFiles })
 await upkeep.addScheduledService(node)
 await upkeep.addUpgrade(node)
 upkeep.addBackups(node)
+addHosts(node)
 const host = '127.0.0.1'
 const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
 const tls = await openListener(
@@ -71,6 +73,7 @@ const pages = {
   compose: ['/unit?name=shop-web@.service', '4 (current)'],
   container: ['/unit?name=shop-web@3.service', 'instance of shop / web'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
+  hosts: ['/hosts', 'mail.example.com'],
   jobs: ['/jobs', 'Next run'],
   job: ['/job?name=load', 'NAME=rui'],
   events: ['/events', 'no heartbeat'],
