@@ -104,22 +104,9 @@ function numbersOf(
   )
 }
 
-function detailsOf(
-  {
-    alerts,
-    silences,
-    operations,
-    racks,
-    addresses,
-    backups,
-    jobs,
-    applications,
-    events,
-    graphs,
-  }: Details,
-  machines: number,
-  frame: PageChrome,
-): Markup {
+function detailsOf(details: Details, machines: number, frame: PageChrome): Markup {
+  const { alerts, silences, operations, racks, addresses, backups } = details
+  const { jobs, applications, events, graphs } = details
   const { isCounting } = frame
   const maySilence = mayAct(frame) && !frame.isLimited
   const isDense = machines > machineCardsMax
