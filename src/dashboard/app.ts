@@ -23,7 +23,7 @@ const { a, div, footer, header, img, main, nav, span } = tags
 const dailyTabs = {
   cluster: 'Cluster',
   applications: 'Applications',
-  hosts: 'Hosts',
+  hosts: 'Host names',
   jobs: 'Jobs',
   machines: 'Machines',
   volumes: 'Volumes',

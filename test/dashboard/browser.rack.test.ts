@@ -45,7 +45,6 @@ const node = await sampleCluster(stop.signal, { staticFiles })
 await upkeep.addScheduledService(node)
 await upkeep.addUpgrade(node)
 upkeep.addBackups(node)
-addHosts(node)
 const host = '127.0.0.1'
 const plain = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
 const tls = await openListener(
@@ -104,6 +103,7 @@ t.test(
   'every page is accessible, on a desktop in light mode and on a phone in dark mode',
   async (t) => {
     const { page, problems } = await tabFor(t, node.init.adminToken)
+    addHosts(t, node)
     for (const [screen, scheme] of [
       ['desktop', 'light'],
       ['phone', 'dark'],
@@ -131,6 +131,7 @@ t.test(
 
 t.test('the pages can be read and filtered without JavaScript', async (t) => {
   const { page, problems } = await tabFor(t, node.init.adminToken)
+  addHosts(t, node)
   await page.setJavaScriptEnabled(false)
   for (const [name, [url, text]] of Object.entries(pages)) {
     let shown = ''

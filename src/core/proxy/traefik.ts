@@ -7,6 +7,7 @@ import { eachMachine } from '../../base/units/placement-rules.ts'
 import { latencyBoundsMs } from '../metrics/series.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
+import { accessLogFileBytesMax, accessLogOptions } from './access-log.ts'
 import { routesOf } from './routes.ts'
 import { type AccessInput, dialTimeout, traefikRoutesOf } from './traefik-routes.ts'
 
@@ -29,13 +30,15 @@ function isOlder(version: string, other: string): boolean {
   return false
 }
 
-/**
- * PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. An older
- * one does not start with the option, so only an image whose tag shows its version gets it.
- */
-function aliasHeaderOptions(image: string): readonly string[] {
+/** Traefik does not start with an unknown option, so only an image whose tag shows its version gets a newer one. */
+function isAtLeast(image: string, wanted: string): boolean {
   const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]
-  if (version === undefined || isOlder(version, '3.7.12')) return []
+  return version !== undefined && !isOlder(version, wanted)
+}
+
+/** PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. */
+function aliasHeaderOptions(image: string): readonly string[] {
+  if (!isAtLeast(image, '3.7.12')) return []
   return ['http', 'https', 'health'].map(
     (name) => `--entrypoints.${name}.http.aliasheadersstrategy=delete`,
   )
@@ -45,6 +48,7 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
   const words = [
     `--user ${proxyUser}:${proxyUser} --read-only --cap-drop ALL --security-opt no-new-privileges`,
     `--health-cmd "wget -qO- http://${healthAddress}/ping" --health-interval 3s`,
+    `--ulimit fsize=${accessLogFileBytesMax}`,
     image,
     '--entrypoints.http.address=:8080',
     `--entrypoints.http.http.redirections.entrypoint.to=:${ports.https}`,
@@ -69,6 +73,9 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
     '--providers.providersthrottleduration=100ms',
     `--serverstransport.forwardingtimeouts.dialtimeout=${dialTimeout}`,
     '--global.checknewversion=false --log.level=INFO --log.nocolor',
+    ...accessLogOptions,
+    // Readers never get a query string, even if the file has it.
+    ...(isAtLeast(image, '3.7.2') ? ['--accesslog.fields.queryparameters.defaultmode=drop'] : []),
   ]
   return `[Unit]
 Description=The proxy that serves the host names of the cluster

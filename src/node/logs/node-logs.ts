@@ -24,6 +24,7 @@ import type { Sent, StreamingCall } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import { handle, type Handler, handleStreaming } from '../wire/handlers.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
+import { accessLogRuns, oneCallAtATime, type ReadableFiles } from './access-log.ts'
 import { CopySender } from './copy-sender.ts'
 import { CopyStore, decodeCopy } from './copy-store.ts'
 import { followLocalLogs, type LocalLogsContext, readLocalLogs } from './local-logs.ts'
@@ -80,6 +81,7 @@ export interface NodeLogsOptions {
 /** The parts that exist once the agent has started. */
 export interface StartedNode {
   readonly runs: LocalRuns
+  readonly accessLogFiles: ReadableFiles
   readonly machineName: string
   /** The state directory. */
   readonly disk: Disk
@@ -119,7 +121,7 @@ export class NodeLogs implements LogAccess {
 
   /** Begins to copy and to forward the output of this machine. */
   start(node: StartedNode): void {
-    this.#node = node
+    this.#node = { ...node, accessLogFiles: oneCallAtATime(node.accessLogFiles) }
     const { runs, signal } = node
     const { core } = this.#options
     const statusOf = (machine: string) => core.machine(machine)?.status
@@ -161,13 +163,13 @@ export class NodeLogs implements LogAccess {
 
   read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#withReaderLimit(readLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(readLocalLogs(this.#local(request), request, signal))
       : this.#stream(machine, readLogsCall, request, signal)
   }
 
   follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#withReaderLimit(followLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(followLocalLogs(this.#local(request), request, signal))
       : this.#stream(machine, followLogsCall, request, signal)
   }
 
@@ -189,9 +191,12 @@ export class NodeLogs implements LogAccess {
     return decodeCopy(bytes)
   }
 
-  #local(): LocalLogsContext {
-    if (this.#node !== undefined) return { runs: this.#node.runs, clock: this.#options.clock }
-    throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+  #local(request: ReadRequest | FollowRequest): LocalLogsContext {
+    if (this.#node === undefined) throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
+    const { clock } = this.#options
+    const { runs, accessLogFiles: files } = this.#node
+    const id = request.accessLog
+    return { clock, runs: id === undefined ? runs : accessLogRuns({ id, files, clock }, request) }
   }
 
   async *#withReaderLimit(batches: AsyncIterable<LogBatch>): AsyncGenerator<LogBatch> {

@@ -2213,7 +2213,7 @@ export interface LogLine {
   kind: 'line'
   /** When the line was printed: ms since 1970 on its machine, with a fraction. */
   atMs: number
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit: string
   /** The id of the machine. */
   machine: string
@@ -2228,7 +2228,7 @@ export interface LogLine {
 export interface LogLines {
   kind: 'lines'
   origins: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The id of the machine. */
     machine: string
@@ -2250,7 +2250,7 @@ export interface LogNotice {
   code: 'missing' | 'resumed' | 'started' | 'ended' | 'waiting'
   /** A sentence for people. */
   message: string
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit?: string
 }
 
@@ -2261,7 +2261,7 @@ export interface LogStart {
   kind: 'start'
   /** Where the units are placed now. Lines may also come from other machines. */
   placements: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The name of the machine. */
     machineName: string
@@ -3094,6 +3094,7 @@ export interface ProjectRow {
       sinceMs: number
       /** @min 0 */
       deadlineMs: number
+      isStalled: boolean
       /** @min 0 */
       mostReady: number
     }
@@ -3686,6 +3687,34 @@ export interface RenewalResponse {
   certificatePem: string
 }
 
+/** The requests of the last minute. */
+export interface RequestsResponse {
+  /** Empty without a leader, or if no proxy has been measured. */
+  requests: readonly RequestsRow[]
+}
+
+/** The mean rates of a host name or a service. */
+export interface RequestsRow {
+  /** A host name also counts the proxy's own responses. */
+  kind: 'host' | 'service'
+  /** The host name or the service. */
+  name: string
+  /** All responses. */
+  requestsPerSecond: number
+  /** Successes. */
+  status2xxPerSecond: number
+  /** Redirects. */
+  status3xxPerSecond: number
+  /** Client errors. */
+  status4xxPerSecond: number
+  /** Server errors. */
+  status5xxPerSecond: number
+  /** An estimate of the median; null without requests. */
+  latencyP50Ms: number | null
+  /** The same for the 95th percentile. */
+  latencyP95Ms: number | null
+}
+
 export interface ReserveDhcpLeaseRequest {
   /**
    * Defaults to the client's current address.
@@ -4038,6 +4067,7 @@ export interface ServiceRow {
     sinceMs: number
     /** @min 0 */
     deadlineMs: number
+    isStalled: boolean
     /** @min 0 */
     mostReady: number
   }
@@ -4303,6 +4333,7 @@ export interface ServicesResponse {
       sinceMs: number
       /** @min 0 */
       deadlineMs: number
+      isStalled: boolean
       /** @min 0 */
       mostReady: number
     }
@@ -6062,6 +6093,11 @@ export abstract class Operations {
     })
   }
 
+  /** The rate, status classes and latency of each host name and its services. */
+  listRequests(): Promise<RequestsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/requests` })
+  }
+
   /** The latest CPU and memory usage of every ready machine. */
   listMachineLoads(): Promise<MachineLoadsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/metrics/loads` })
@@ -6627,7 +6663,7 @@ export abstract class Operations {
   readLogs(
     query: Loose<{
       /**
-       * The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.
+       * The full name of a unit, a shell pattern such as `web-*`, or `https://HOST` for the access log of a host name. It may be repeated.
        * @maxItems 256
        * @minItems 1
        */
