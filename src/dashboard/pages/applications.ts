@@ -11,6 +11,7 @@ import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
 import { age, mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
+import { runNotes } from '../schedules.ts'
 import { volumeTable } from './lists.ts'
 
 const { a, b, div, p, span } = tags
@@ -43,16 +44,18 @@ export const serviceTable = (
     { title: 'Name', cell: linkOf },
     {
       title: 'State',
-      cell: ({ health, state, sinceMs }) =>
+      cell: ({ health, state, sinceMs, schedule }) =>
         join(
           status(health, state),
           sinceMs !== null && span({ class: 'note' }, 'began ', age(sinceMs, ' ago')),
+          schedule && runNotes(schedule),
         ),
     },
     {
       title: 'Ready',
       style: 'number',
-      cell: ({ progress }) => `${numberText(progress.ready)} / ${numberText(progress.wanted)}`,
+      cell: ({ progress, hasSchedule }) =>
+        hasSchedule ? '–' : `${numberText(progress.ready)} / ${numberText(progress.wanted)}`,
     },
     { title: 'Units', style: 'optional', cell: ({ counts }) => unitSquares(counts) },
     items.some(({ revisions }) => revisions.length > 0) && {
@@ -146,7 +149,11 @@ export function projectPage(page: ProjectPage, frame: PageChrome): Markup {
       { class: 'columns' },
       div(
         { class: 'stack' },
-        card('Containers', countsText(project.counts), instanceTable(instances, null)),
+        card(
+          'Containers',
+          countsText(project.counts),
+          instances.total === 0 ? empty('None.') : instanceTable(instances, null),
+        ),
         volumes && volumes.total > 0 && card('Volumes', null, volumeTable(volumes.items, false)),
       ),
       history && historyCard(history, frame),

@@ -10,6 +10,7 @@ import { age, card, countsText, empty, eventList, join, mark, meter } from '../p
 import { loadText, mayAct, note, shownProse, unitSquares } from '../parts.ts'
 import { SilenceForm, silenceList } from '../silences.ts'
 import { serviceTable } from './applications.ts'
+import { targetTable } from './backups.ts'
 import { jobTable } from './jobs.ts'
 
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
@@ -148,7 +149,7 @@ function detailsOf(details: Details, machines: number, frame: PageChrome): Marku
       ),
     ),
     backups.length > 0 &&
-      card('Backups', code('jangada backup ls'), ul({ class: 'reasons' }, backups.map(backupLine))),
+      card('Backups', a({ href: urlOf('backups') }, 'What can be restored'), targetTable(backups)),
     graphsCard(graphs),
     card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
   )
@@ -173,16 +174,6 @@ const operationCard = ({ items }: Details['operations']): Markup =>
       ),
     ),
   )
-
-function backupLine({ startedMs, verifiedMs, hasFailed }: Details['backups'][number]): Markup {
-  const when = (atMs: number | null) => (atMs === null ? 'never' : age(atMs, ' ago'))
-  const health = verifiedMs === null ? 'waiting' : 'good'
-  return li(
-    span({ class: 'status' }, mark(hasFailed ? 'bad' : health)),
-    join('Last backup: ', when(startedMs), '. Verified: ', when(verifiedMs), '.'),
-    hasFailed && b({ class: 'note' }, 'A backup, its verification or its cleanup has failed.'),
-  )
-}
 
 const alertList = ({ items, total }: Paged<AlertItem>, maySilence: boolean): Markup =>
   section(
