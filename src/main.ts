@@ -109,16 +109,8 @@ async function readDefaults(): Promise<CliEnvironment['defaults']> {
     endpoint: process.env['JANGADA_ENDPOINT'],
     token: process.env['JANGADA_TOKEN'],
     tokenFile: process.env['JANGADA_TOKEN_FILE'],
-    certFile: process.env['JANGADA_CERT_FILE'],
     context: process.env['JANGADA_CONTEXT'],
   }
-}
-
-const createKey: CliEnvironment['createKey'] = async (name) => {
-  const { nodeCrypto } = await import('./platform/crypto/crypto.ts')
-  const crypto = nodeCrypto()
-  const key = await crypto.generateKey()
-  return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
 }
 
 /** The commands that act on this machine, and not through the API. */
@@ -192,7 +184,6 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
       return readDocumentation(file)
     },
     createFile: createPrivateFile,
-    createKey,
     openFile,
     saveFiles: async (...args) =>
       (await import('./platform/files/save-files.ts')).saveFiles(...args),

@@ -15,8 +15,8 @@ export const errorCodes = {
   JGD_BAD_REQUEST: entry(400, 'correct the value', 2),
   /** The command line is wrong. */
   JGD_USAGE: entry(400, '`jangada COMMAND --help`', 2),
-  /** The request needs a token or the certificate of a user. Send the header `Authorization: Bearer TOKEN`. */
-  JGD_UNAUTHENTICATED: entry(401, 'send a token or a certificate: `jangada docs access`'),
+  /** The request needs a token. Send the header `Authorization: Bearer TOKEN`. */
+  JGD_UNAUTHENTICATED: entry(401, 'send a token: `jangada docs access`'),
   /**
    * The token or machine is known but is not allowed to do this, or an operator refused this machine. A token may lack
    * a scope or the permission `privileged`, or have limits.
@@ -133,8 +133,6 @@ export const errorCodes = {
   JGD_TOKEN_EXPIRED: entry(401, '`jangada token add`'),
   /** The join token has no uses left. */
   JGD_TOKEN_USED_UP: entry(401, '`jangada token add`'),
-  /** The certificate of this user has expired. */
-  JGD_CERTIFICATE_EXPIRED: entry(401, '`jangada cluster user add NAME --replace`'),
   /**
    * This boot nonce belongs to another cluster, machine or address, is older than ten minutes, or is from before a
    * rotation of the CA.
@@ -154,8 +152,8 @@ export const errorCodes = {
    * sent.
    */
   JGD_NOT_A_VOTER: entry(502, 'use the address of a machine that may vote'),
-  /** The cluster does not know the key of this machine or user. */
-  JGD_KEY_UNKNOWN: entry(403, 'a machine joins again; for a user, `jangada cluster user add`'),
+  /** The cluster does not know the key of this machine. */
+  JGD_KEY_UNKNOWN: entry(403, 'join the machine again'),
   /** The machine waits until an operator admits it. */
   JGD_ADMISSION_PENDING: entry(202, '`jangada machine admit ID`'),
   /** The machine has no disk that it may use; the message has the reason for each disk. */

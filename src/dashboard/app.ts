@@ -146,7 +146,10 @@ function Session({ scope, viewer }: Pick<PageChrome, 'scope'> & Pick<Screen, 'vi
   return div(
     { class: 'session' },
     browser && (browser.offline === undefined ? status('good', 'live') : status('bad', 'offline')),
-    viewer === null ? signInLink : span({ title: `Signed in as ${viewer}` }, scope),
+    viewer === null
+      ? signInLink
+      : span({ class: 'viewer', title: `Signed in as ${viewer}` }, viewer),
+    viewer !== null && span({}, scope),
   )
 }
 

@@ -231,7 +231,6 @@ function createApiContext(context: PartContext, parts: Parts, agent: Agent): Api
     unitExec: (...args) => parts.machineCalls.exec(...args),
     enrol: (...args) => parts.keyHolders.enrol(...args),
     renew: (...args) => parts.keyHolders.renew(...args),
-    issueUserCertificate: (request) => parts.keyHolders.issueUserCertificate(request),
     rotateCa: (request) => parts.keyHolders.rotateCa(request),
     saveSnapshot: (signal) => parts.operatorCalls.saveSnapshot(signal),
     transferLeader: (to) => parts.operatorCalls.transferLeader(to),

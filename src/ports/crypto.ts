@@ -29,16 +29,12 @@ export interface Crypto {
   ): Promise<string>
   /**
    * Creates a certificate signing request (PKCS#10), as PEM. It proves that the requester holds `key`.
-   * `name`: the id of a machine, or the name of a user.
+   * `name`: the id of a machine.
    */
   createCsr(key: KeyPair, name: string): Promise<string>
   /** Undefined when the request is malformed or its signature is wrong. */
   readCsr(csrPem: string): Promise<{ keyHash: string; publicKeySpki: Uint8Array } | undefined>
   issueCertificate(ca: CertificateAuthority, claims: CertificateClaims): Promise<string>
-  /**
-   * Issues a certificate with which a user connects to the API. Neither a machine nor a server can use it.
-   */
-  issueUserCertificate(ca: CertificateAuthority, claims: UserCertificateClaims): Promise<string>
   /** Creates the certificate of a web server that nobody vouches for, and that is valid for no real name. */
   createSelfSignedCertificate(key: KeyPair, claims: Omit<CaClaims, 'clusterId'>): Promise<string>
   /**
@@ -108,11 +104,6 @@ export interface CertificateClaims extends CaClaims {
   readonly publicKeySpki: Uint8Array
   /** IP addresses and names for subjectAltName. */
   readonly alternativeNames: readonly string[]
-}
-
-export interface UserCertificateClaims extends CaClaims {
-  readonly userName: string
-  readonly publicKeySpki: Uint8Array
 }
 
 export interface CertificateFacts extends CaClaims {

@@ -50,9 +50,6 @@ export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
     'neither the CA certificate nor a machine-issued certificate is accepted as a machine certificate',
     (t) => refusesSigners(t, makeFixture()),
   )
-  t.test('a user certificate is not accepted as a machine certificate', (t) =>
-    tellsUsersFromMachines(t, makeFixture()),
-  )
   t.test('an earlier CA certificate can verify certificates issued by the current CA', (t) =>
     followsLinks(t, makeFixture()),
   )
@@ -129,15 +126,6 @@ async function refusesSigners(t: Test, crypto: Crypto): Promise<void> {
   const leaf = { key, certificatePem: await issueFor(crypto, ca, key.publicKeySpki) }
   const grandchild = await issueFor(crypto, leaf, (await crypto.generateKey()).publicKeySpki)
   t.equal(await crypto.readCertificate(grandchild, certificatePem), undefined)
-}
-
-async function tellsUsersFromMachines(t: Test, crypto: Crypto): Promise<void> {
-  const ca = await createCa(crypto)
-  const { publicKeySpki, keyHash } = await crypto.generateKey()
-  const claims = { clusterId, userName: machineId, notBeforeMs, notAfterMs, publicKeySpki }
-  const pem = await crypto.issueUserCertificate(ca, claims)
-  t.equal(crypto.keyHashOf(pem), keyHash)
-  t.equal(await crypto.readCertificate(pem, ca.certificatePem), undefined)
 }
 
 /**

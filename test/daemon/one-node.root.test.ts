@@ -75,12 +75,12 @@ t.test('a node whose log cannot be written keeps running, and can be stopped', a
 
 t.test('a command finishes its changes although nobody reads its output', async (t) => {
   const output = await runBesideNode(
-    `for name in ann bob eve joe; do jangada cluster user add $name >/dev/null; done
-    jangada cluster user rm ann bob eve | true
-    echo users: $(jangada cluster user ls --no-legend --fields name)
+    `for name in ann bob eve joe; do jangada token add $name >/dev/null; done
+    jangada token rm ann bob eve | true
+    echo tokens: $(jangada token ls --no-legend --fields name | grep '[a-z]')
     jangada status >/dev/full; echo code $?`,
   )
-  t.match(output, /^users: joe\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
+  t.match(output, /^tokens: joe\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
 })
 
 t.test('a command that never ends by itself exits when its reader does', async (t) => {
@@ -104,27 +104,17 @@ t.test('a Compose project is restarted although nobody reads the progress', asyn
   t.match(output, /^code 0\n[^]*launched/)
 })
 
-t.test('a user keeps the old certificate if the disk has no space for the new one', async (t) => {
-  const output = await runBesideNode(
-    `jangada cluster user add ann >/dev/null
-    mkdir full; mount -t tmpfs -o size=4k tmpfs full; echo >full/other
-    jangada cluster user add ann --replace --out full/ann.pem
-    ls full
-    jangada kv get ready --endpoint https://192.0.2.1 --cert-file ann.pem`,
-  )
-  t.match(output, /cannot create full\/ann.pem: ENOSPC.*\n.*\nother\nyes/)
-})
-
 t.test(
   'a node has only the documented ports, and limits the certificates of clients',
   async (t) => {
     const output = await runBesideNode(
       `jangada cluster set etcd=tls &>/dev/null
     until [ $(ss -Hlntu '( sport = 4001 or sport = 69 )' | wc -l) = 2 ]; do sleep 0.1; done
-    jangada cluster user add ann &>/dev/null
-    (cat ann.pem; for _ in {1..30}; do cat state/ca.pem; done) >padded.pem
-    for file in ann padded; do
-      curl -so /dev/null -w '%{http_code} ' --cert $file.pem --cacert ann.pem https://192.0.2.1:7381/v1/units
+    token=$(jangada token add ann)
+    cat state/machine-{key,cert}.pem >usual.pem
+    (cat usual.pem; for _ in {1..30}; do cat state/ca.pem; done) >padded.pem
+    for file in usual padded; do
+      curl -so /dev/null -w '%{http_code} ' -u :$token --cert $file.pem --cacert state/ca.pem https://192.0.2.1:7381/v1/units
     done
     ss -Hlntu | awk '{ sub(/.*:/, "", $5); print $5 "/" $1 }'`,
       '--link eth0',

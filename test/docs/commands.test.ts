@@ -181,7 +181,7 @@ t.test('the parser finds mistakes, even in a command without its arguments', asy
     'kv conjure',
     'why --conjure',
     'token add --scope root',
-    'cluster user add --conjure',
+    'cluster ca rotate --conjure',
   ]) {
     t.type((await parseJangada(`jangada ${words}`)).refusal, 'string', words)
   }

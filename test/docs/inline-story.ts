@@ -50,7 +50,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   page: 'docs/README.md',
   commands: commands.filter(({ text }) => !needsSpecialMachineState.test(text)),
   prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
-    jangada submit web@.service; jangada cluster user add alice
+    jangada submit web@.service
     jangada machine label n1 disk=hdd; jangada machine label n2 disk=ssd; jangada start examples/*.service`,
   replace: placeholders,
   steps: {
@@ -68,7 +68,6 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       after: 'jangada service autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
     },
     'jangada secret registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
-    'jangada cluster user add': { before: 'rm -f alice.pem' },
     'jangada cluster member promote': { before: 'jangada cluster quorum --voters 3' },
     'jangada cluster member demote n3': { retriesUntilSuccess: true },
     'jangada context use NAME': { replace: { NAME: 'local' } },

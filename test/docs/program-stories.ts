@@ -64,16 +64,8 @@ const shell: Story = {
 
 const certificates: Story = {
   page,
-  commands: findDocumentedCommands(
-    'openssl pkcs12 -export -in alice.pem -out alice.p12',
-    'openssl x509 -in server.pem -noout -fingerprint -sha256',
-  ),
+  commands: findDocumentedCommands('openssl x509 -in server.pem -noout -fingerprint -sha256'),
   steps: {
-    'openssl pkcs12': {
-      before: 'jangada cluster user add carol --out alice.pem',
-      answers: { 'Enter Export': 'secret', Verifying: 'secret' },
-      after: "openssl pkcs12 -in alice.p12 -passin pass:secret -noenc | grep 'PRIVATE KEY'",
-    },
     'openssl x509': {
       before: 'jangada cluster ca show >server.pem',
       saves: 'fingerprint',

@@ -99,7 +99,7 @@ const fleet: Story = {
   page: 'docs/how-to/fleet.md',
   selects: ({ text }) => !/^(ssh|fleetctl) /.test(text),
   steps: { curl: { prints: /"primaryIP":"10\.77\.0\.2"/ } },
-  cleanUp: 'jangada cluster user rm alice',
+  cleanUp: 'jangada token rm fleetctl',
 }
 
 const hostUnits: Story = {
@@ -168,8 +168,11 @@ const operations: readonly Story[] = [
 const access: Story = {
   page: 'docs/how-to/access.md',
   steps: {
-    'jangada token rm': { replace: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
-    curl: { prints: /"units":\[/ },
+    'jangada token add alice': { saves: 'alice.token' },
+    'echo TOKEN': {
+      replace: { TOKEN: "$(grep -om1 'A1[.][0-9a-f.]*' alice.token)" },
+      after: 'jangada ps && jangada context use local && jangada context rm shop',
+    },
   },
 }
 
@@ -185,7 +188,7 @@ const api: Story = {
   steps: {
     'curl -s http': { after: 'jq -e .paths openapi.json' },
     'curl -s --unix-socket': { prints: /"name":"n2"/ },
-    'curl -s --cert': { prints: /"units":\[/ },
+    'curl -s -K': { prints: /"units":\[/ },
   },
 }
 

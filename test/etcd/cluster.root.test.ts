@@ -186,57 +186,51 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
   await retryUntilSuccess(survivor, 'etcdctl put q 3')
 })
 
-t.test(
-  'with etcd=tls, clients need a token or a certificate, and revocation ends their access',
-  async (t) => {
-    await byRole()
-    const localWatch = worker.start(
-      'curl',
-      '-sN',
-      '127.0.0.1:2379/v3/watch',
-      '-d',
-      '{"create_request":{}}',
-    )
-    await localWatch.waitFor(/created/)
-    await setEtcd(hosts, 'tls')
-    await localWatch.exited
-    const { token, id } = await n1.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
-    await n1.jangada('cluster user add alice --scope read')
-    const via = ({ address }: NodeHost): string =>
-      `etcdctl --endpoints https://${address}:2379 --cacert state/ca.pem`
-    const asToken = `--user any:${token}`
-    const asAlice = '--cert alice.pem --key alice.pem'
-    for (const host of [n2, worker]) {
-      await retryUntilSuccess(n1, `${via(host)} ${asToken} put tls ${host.name}`)
-      t.match((await n1.sh(`${via(host)} get tls`)).stdout, /user name is empty/)
-      t.match(
-        (await n1.sh(`${via(host)} --user any:guess get tls`)).stdout,
-        /authentication failed/,
-      )
-    }
-    t.equal(await n1.output(`${via(n1)} ${asAlice} get tls --print-value-only`), 'n4')
-    t.match((await n1.sh(`${via(n1)} ${asAlice} put tls x`)).stdout, /permission denied/)
-    t.match((await n1.sh(`${via(worker)} ${asAlice} get tls`)).stdout, /user name is empty/)
-    const asMachine = '--cert state/machine-cert.pem --key state/machine-key.pem'
-    t.match((await n1.sh(`${via(n1)} ${asMachine} get tls`)).stdout, /user name is empty/)
-    const urls = (await n1.output(`${via(n1)} ${asAlice} member list`)).match(/https:[^,]+/g)
-    t.same(
-      urls?.toSorted(),
-      voters.map(({ address }) => `https://${address}:2379`),
-    )
-    t.match(await n1.jangada('cluster audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
-    const watches = [`${via(worker)} ${asToken}`, `${via(n1)} ${asAlice}`].map((client) =>
-      n1.start(...client.split(' '), 'watch', 'revoked'),
-    )
-    await eventually('the watches have started', async () => {
-      await n1.output(`${via(n1)} ${asToken} put revoked 1`)
-      return watches.every(({ output }) => output.includes('PUT'))
-    })
-    await n1.api('DELETE', `/v1/tokens/${id}`)
-    await n1.api('DELETE', '/v1/users/alice')
-    for (const watch of watches) t.not(await watch.exited, 0, 'the watch ends')
-  },
-)
+t.test('with etcd=tls, clients need a token, and revocation ends their access', async (t) => {
+  await byRole()
+  const localWatch = worker.start(
+    'curl',
+    '-sN',
+    '127.0.0.1:2379/v3/watch',
+    '-d',
+    '{"create_request":{}}',
+  )
+  await localWatch.waitFor(/created/)
+  await setEtcd(hosts, 'tls')
+  await localWatch.exited
+  const { token, id } = await n1.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
+  const alice = await n1.api<TokenCreated>('POST', '/v1/tokens', { name: 'alice', role: 'read' })
+  const via = ({ address }: NodeHost): string =>
+    `etcdctl --endpoints https://${address}:2379 --cacert state/ca.pem`
+  const asToken = `--user any:${token}`
+  const asAlice = `--user any:${alice.token}`
+  for (const host of [n2, worker]) {
+    await retryUntilSuccess(n1, `${via(host)} ${asToken} put tls ${host.name}`)
+    t.match((await n1.sh(`${via(host)} get tls`)).stdout, /user name is empty/)
+    t.match((await n1.sh(`${via(host)} --user any:guess get tls`)).stdout, /authentication failed/)
+  }
+  t.equal(await n1.output(`${via(n1)} ${asAlice} get tls --print-value-only`), 'n4')
+  t.match((await n1.sh(`${via(n1)} ${asAlice} put tls x`)).stdout, /permission denied/)
+  t.match((await n1.sh(`${via(worker)} ${asAlice} put tls x`)).stdout, /permission denied/)
+  const asMachine = '--cert state/machine-cert.pem --key state/machine-key.pem'
+  t.match((await n1.sh(`${via(n1)} ${asMachine} get tls`)).stdout, /user name is empty/)
+  const urls = (await n1.output(`${via(n1)} ${asAlice} member list`)).match(/https:[^,]+/g)
+  t.same(
+    urls?.toSorted(),
+    voters.map(({ address }) => `https://${address}:2379`),
+  )
+  t.match(await n1.jangada('cluster audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
+  const watches = [`${via(worker)} ${asToken}`, `${via(n1)} ${asAlice}`].map((client) =>
+    n1.start(...client.split(' '), 'watch', 'revoked'),
+  )
+  await eventually('the watches have started', async () => {
+    await n1.output(`${via(n1)} ${asToken} put revoked 1`)
+    return watches.every(({ output }) => output.includes('PUT'))
+  })
+  await n1.api('DELETE', `/v1/tokens/${id}`)
+  await n1.api('DELETE', '/v1/tokens/alice')
+  for (const watch of watches) t.not(await watch.exited, 0, 'the watch ends')
+})
 
 t.test('if the port is in use, the node warns, and binds the port once it is free', async (t) => {
   await n1.api('PATCH', '/v1/settings', { settings: { etcd: 'off' } })

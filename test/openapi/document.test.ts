@@ -65,7 +65,7 @@ t.test('an operation states its scope, its parameters and its responses', async 
   })
   t.has(paths['/v1/secrets/{name}']?.['delete'], {
     operationId: 'deleteSecret',
-    security: [{ token: ['admin'] }, { userCertificate: ['admin'] }],
+    security: [{ token: ['admin'] }],
     parameters: [
       { name: 'name', in: 'path', required: true },
       { name: 'force', in: 'query', required: false, schema: { default: false } },

@@ -1,5 +1,5 @@
-/** Debian's full Chromium. Unlike the headless shell of `browser.ts`, it can present a client certificate. */
-import { mkdir, writeFile } from 'node:fs/promises'
+/** Debian's full Chromium. Unlike the headless shell of `browser.ts`, it can import a CA. */
+import { mkdir } from 'node:fs/promises'
 import path from 'node:path'
 import { type Browser, defaultArgs, launch } from 'puppeteer-core'
 import { runOrThrow } from '../../rack/processes/processes.ts'
@@ -17,32 +17,22 @@ export async function unpackChromium(directory: string): Promise<void> {
 export interface ChromiumOptions {
   /** The directory that was passed to `unpackChromium`. */
   readonly programs: string
-  /** An empty directory, for the browser's certificates and its policy. */
+  /** An empty directory, for the browser's certificates. */
   readonly home: string
   /** The PEM file of a CA that the browser trusts when it verifies server certificates. */
   readonly authority: string
-  /** A PKCS#12 file. The browser presents the file's certificate to `origin` without a prompt. */
-  readonly identity: { readonly file: string; readonly password: string; readonly origin: string }
   /** A wrapper command, for example to run the browser in the network namespace of a test cluster. */
   readonly prefix: readonly string[]
 }
 
 /** Imports the certificates and starts the browser. Needs root. Changes nothing outside `home` and `/tmp`. */
 export async function launchChromium(options: ChromiumOptions): Promise<Browser> {
-  const { programs, home, identity, prefix } = options
+  const { programs, home, prefix } = options
   await importCertificates(options)
-  const etc = path.join(home, 'etc')
-  await writeSelectionPolicy(etc, identity.origin)
-  // Chromium reads policies only from /etc, so it gets its own view of that directory.
-  const overlayEtc = 'mount -t overlay -o "lowerdir=$0:/etc" overlay /etc && exec "$@"'
   return launch({
     executablePath: '/usr/bin/env',
     args: [
       ...prefix,
-      'unshare',
-      ['--mount', 'sh'],
-      ['-c', overlayEtc],
-      etc,
       path.join(programs, 'usr/lib/chromium/chromium'),
       // Chromium's sandbox does not run as root.
       ...(await defaultArgs({ headless: true, args: ['--no-sandbox', '--disable-gpu'] })),
@@ -59,20 +49,11 @@ export async function launchChromium(options: ChromiumOptions): Promise<Browser>
 }
 
 /** On Linux, Chromium uses the certificates in the NSS database of its user. */
-async function importCertificates({ programs, home, authority, identity }: ChromiumOptions) {
+async function importCertificates({ programs, home, authority }: ChromiumOptions) {
   const directory = path.join(home, '.pki/nssdb')
   await mkdir(directory, { recursive: true })
   const nss = (tool: string, ...args: string[]) =>
     runOrThrow([path.join(programs, 'usr/bin', tool), '-d', `sql:${directory}`, ...args])
   await nss('certutil', '-N', '--empty-password')
   await nss('certutil', '-A', '-a', '-i', authority, '-n', 'authority', '-t', 'C,,')
-  await nss('pk12util', '-i', identity.file, '-W', identity.password)
-}
-
-/** The policy replaces the dialog in which a person chooses a certificate. */
-async function writeSelectionPolicy(etc: string, origin: string): Promise<void> {
-  const directory = path.join(etc, 'chromium/policies/managed')
-  await mkdir(directory, { recursive: true })
-  const policy = { AutoSelectCertificateForUrls: [JSON.stringify({ pattern: origin, filter: {} })] }
-  await writeFile(path.join(directory, 'certificate.json'), JSON.stringify(policy))
 }

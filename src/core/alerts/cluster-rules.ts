@@ -2,7 +2,7 @@
 import { statusOf } from '../../base/machines/status.ts'
 import { dayOf, listNames } from '../../base/text/text.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { UserRecord } from '../records/schemas/trust.ts'
+import type { TokenRecord } from '../records/schemas/trust.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /**
@@ -76,17 +76,17 @@ const dayMs = 86_400_000
  * failing for 16 days.
  */
 const expiryWarningMs = 14 * dayMs
-/** A user certificate with a shorter lifetime than this is meant to expire, and causes no alert. */
+/** A token with a shorter lifetime than this is meant to expire, and causes no alert. */
 const longLivedMs = 30 * dayMs
 
-export const certificateExpiring: AlertRule = {
-  name: 'JangadaCertificateExpiring',
+export const credentialExpiring: AlertRule = {
+  name: 'JangadaCredentialExpiring',
   severity: 'warning',
   // This gives the leader enough time to notice that its own clock is wrong, which prevents a false alert.
   forMs: 120_000,
-  plural: 'certificates expire soon',
-  command: 'jangada cluster user ls',
-  *problems({ machines, users, commonWallMs }) {
+  plural: 'certificates or tokens expire soon',
+  command: 'jangada alerts',
+  *problems({ machines, tokens, commonWallMs }) {
     const isNear = (expiresMs: number): boolean => expiresMs - commonWallMs < expiryWarningMs
     for (const machine of machines) {
       const { certificateExpiresMs = Infinity } = machine
@@ -96,9 +96,9 @@ export const certificateExpiring: AlertRule = {
         ? machineCertificate(machine, certificateExpiresMs)
         : undefined
     }
-    for (const user of users) {
-      const isLongLived = user.expiresMs - user.createdMs >= longLivedMs
-      yield isLongLived && isNear(user.expiresMs) ? userCertificate(user) : undefined
+    for (const token of tokens) {
+      const isWatched = token.name !== undefined && token.expiresMs - token.createdMs >= longLivedMs
+      yield isWatched && isNear(token.expiresMs) ? expiringToken(token) : undefined
     }
   },
 }
@@ -114,19 +114,19 @@ const machineCertificate = (machine: MachineRecord, expiresMs: number): Problem 
     'certificate" in "journalctl -u jangada" there',
 })
 
-const userCertificate = ({ name, expiresMs }: UserRecord): Problem => ({
-  subject: `user:${name}`,
-  summary: 'the certificate of a user expires soon',
+const expiringToken = ({ id, name, expiresMs }: TokenRecord): Problem => ({
+  subject: `token:${id}`,
+  summary: 'a token expires soon',
   description:
-    `The certificate of the user ${name} is valid until ${dayOf(expiresMs)}. ` +
-    `Next: run "jangada cluster user add ${name} --replace", or remove the user: jangada cluster user rm ${name}`,
+    `The token ${name} is valid until ${dayOf(expiresMs)}. ` +
+    `Next: look up its permissions in "jangada token ls", run "jangada token rm ${name}", and add it again if it is still needed`,
 })
 
 /** An ordered certificate is renewed when a third of its lifetime is left, so this fires only if that fails. */
 export const hostCertificateExpiring: AlertRule = {
   name: 'JangadaHostCertificateExpiring',
   severity: 'critical',
-  forMs: certificateExpiring.forMs,
+  forMs: credentialExpiring.forMs,
   plural: 'certificates of host names expire soon',
   command: 'jangada secret certificate ls',
   *problems({ hosts, commonWallMs }) {

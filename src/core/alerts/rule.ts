@@ -7,7 +7,7 @@ import type { AcmeAttemptsRecord, CertificateRecord } from '../records/schemas/c
 import type { JobStatusRecord } from '../records/schemas/job.ts'
 import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { UserRecord } from '../records/schemas/trust.ts'
+import type { TokenRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import type { VolumeFacts } from '../volumes/copies.ts'
@@ -64,7 +64,7 @@ export interface ClusterFacts {
   readonly voters: readonly (Pick<MachineRecord, 'id' | 'name'> & {
     readonly isReachable: boolean
   })[]
-  readonly users: readonly UserRecord[]
+  readonly tokens: readonly TokenRecord[]
   readonly hosts: readonly {
     readonly host: string
     readonly certificate: Pick<CertificateRecord, 'name' | 'notBeforeMs' | 'notAfterMs'> | undefined

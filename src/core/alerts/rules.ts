@@ -2,7 +2,7 @@
 import { backupFailed, backupOverdue } from './backup-rules.ts'
 import {
   addressUnassigned,
-  certificateExpiring,
+  credentialExpiring,
   certificateOrderFailing,
   hostCertificateExpiring,
   quorumAtRisk,
@@ -63,7 +63,7 @@ export const rules: readonly AlertRule[] = [
   overlayFailing,
   foreignDhcpServer,
   subnetSettingsIgnored,
-  certificateExpiring,
+  credentialExpiring,
   certificateOrderFailing,
   systemImageOld,
 ]

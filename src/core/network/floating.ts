@@ -63,7 +63,7 @@ export function chooseHolder(
     [
       findDrawback(machine) !== undefined,
       machine !== current,
-      // A worker cannot check the certificates of users, and is trusted less.
+      // A worker cannot check tokens, and is trusted less.
       !members.has(machine.id),
       machine.roleCeiling === 'worker',
       // A machine that has not joined the overlay yet forwards no service port.

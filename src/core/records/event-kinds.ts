@@ -14,7 +14,7 @@ interface Subject {
  * the kind can ever contain one of these:
  * - the output of a container, a command line, or an environment value
  * - text from a unit file, a boot profile or the parameters of a job
- * - the name of a user, token, secret, registry, receiver or volume
+ * - the name of a token, secret, registry, receiver or volume
  * - the digest of a blob
  * - text from a host that is not admitted, such as the name that it claims
  * - the text of an error from the container engine or another program, because it may quote any of the above
@@ -221,9 +221,6 @@ const eventKinds = {
   'upgrade.incomplete': 'public',
   'upgrade.reboot': 'public',
   'upgrade.waiting': () => 'an upgrade cannot continue yet',
-
-  'user.added': () => 'a user got a certificate',
-  'user.removed': () => 'a user was removed',
 
   'volume.failed': () => 'an operation on a volume has failed',
   'volume.failed-over': ({ machine }) => `a volume has failed over to ${machine}`,

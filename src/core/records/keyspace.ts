@@ -39,12 +39,12 @@ import { labelsSchema, machineSchema } from './schemas/machine.ts'
 import {
   admissionSchema,
   caCertificateSchema,
+  namedTokenSchema,
   nonceSchema,
   registrySchema,
   sealedSchema,
   secretSchema,
   tokenSchema,
-  userSchema,
 } from './schemas/trust.ts'
 import {
   type PlacementRecord,
@@ -247,7 +247,10 @@ export const admissions = defineRecords<typeof admissionSchema, [machineId: stri
   admissionSchema,
 )
 export const tokens = defineRecords<typeof tokenSchema, [id: string]>('tokens', tokenSchema)
-export const users = defineRecords<typeof userSchema, [name: string]>('users', userSchema)
+export const namedToken = defineRecords<typeof namedTokenSchema, [name: 'latest']>(
+  'token-names',
+  namedTokenSchema,
+)
 export const nonces = defineRecords<typeof nonceSchema, [hash: string]>('nonces', nonceSchema)
 export const members = defineRecords<typeof memberSchema, [memberId: string]>(
   'members',

@@ -26,7 +26,6 @@ export const restoredKinds: Readonly<
   /** Credentials, and what only the old CA's key decrypts. */
   backup: [
     k.tokens,
-    k.users,
     k.secrets,
     k.registries,
     k.cloudConfigs,
@@ -77,6 +76,7 @@ export const restoredKinds: Readonly<
     k.members,
     k.admissions,
     k.nonces,
+    k.namedToken,
     k.systemImages,
     k.storedBinaries,
     k.bootFiles,

@@ -251,7 +251,7 @@ export const settingsList: readonly Setting[] = [
     values: 'off, local, tls',
     description:
       "etcd's APIs on ports 2379 and 4001: for all processes of each machine (local), " +
-      'or for clients with a token or certificate (tls)',
+      'or for clients with a token (tls)',
     read: ({ etcd = 'off' }) => etcd,
     withValue: (settings, text) => {
       const { etcd: _before, ...others } = settings

@@ -259,14 +259,14 @@ interface Changed<T> {
 /**
  * Whether a worker may write this event. The field `machine` must be the worker itself, except in an event about a
  * refused request, where the field names the request's sender. A worker cannot write an event in the name of a user,
- * the leader or another machine. It also cannot write events about alerts, receivers, quorum, users or tokens.
+ * the leader or another machine. It also cannot write events about alerts, receivers, quorum or tokens.
  */
 const mayWriteEvent = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
   (event.author === undefined ||
     (event.author.kind === 'node' && isOwnName(machine, event.author.name, records))) &&
   (event.fromMachine ?? event.units ?? event.project) === undefined &&
-  !/^(alert|receiver|quorum|user|token)\./.test(event.kind)
+  !/^(alert|receiver|quorum|token)\./.test(event.kind)
 
 /**
  * Whether the machine was admitted under this name, or is the only machine with this name now. A worker registers with

@@ -49,7 +49,6 @@ import { subnetRoutes } from './network/subnets.ts'
 import { checkRoutes } from './cluster/checks.ts'
 import { tokenRoutes } from './cluster/tokens.ts'
 import { upgradeRoutes } from './cluster/upgrade.ts'
-import { userRoutes } from './cluster/users.ts'
 import { usageRoutes } from './units/usage.ts'
 import { unitRoutes } from './units/units.ts'
 import { volumeArchiveRoutes, volumeOperationRoutes } from './volumes/operations.ts'
@@ -124,7 +123,6 @@ const mainRoutes = [
   logRoutes,
   execRoutes,
   tokenRoutes,
-  userRoutes,
   enrolmentRoutes,
   eventRoutes,
   alertRoutes,
@@ -198,10 +196,10 @@ export function checkedAccess(
   const copy = new RecentCopy(context.store, context.clock)
   return {
     authorize: async (client, permissions) => {
-      const { bearer, user, machine } = client
+      const { bearer, machine } = client
       // A restricted worker does not check the caller. It forwards the request to a voter, which does.
       const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
-      if (isCheckedHere && (bearer ?? user ?? machine) !== undefined) await copy.refresh(upToDateMs)
+      if (isCheckedHere && (bearer ?? machine) !== undefined) await copy.refresh(upToDateMs)
       return authorize(context, client, permissions)
     },
     openRequests: new OpenRequests({

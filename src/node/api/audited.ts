@@ -6,13 +6,14 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Author } from '../../base/author.ts'
 import { type ErrorCode, isJangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
-import { parseBearer } from '../../core/trust/token-text.ts'
+import { nameOrId, type TokenIdentity } from '../../core/trust/token-name.ts'
 import type { AuditEntry } from '../audit/audit-entry.ts'
 import { enrolPath, isEnrolRequest } from '../enrol/messages.ts'
+import { verifiedToken } from '../enrol/tokens.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { ApiContext } from './context.ts'
 import { isRefusal } from './errors.ts'
-import type { ApiClient, ApiRequest, Caller, FailedRequest, Route, RouteGroup } from './route.ts'
+import type { ApiRequest, Caller, FailedRequest, Route, RouteGroup } from './route.ts'
 
 const urlLengthMax = 512
 const nameLengthMax = 512
@@ -54,10 +55,10 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
 export function currentAuthor(machineName: string): Author | undefined {
   const caller = currentWrites.getStore()?.caller
   if (caller?.kind === 'root') return { kind: 'root', name: machineName }
-  return caller && 'permissions' in caller ? { kind: caller.kind, name: caller.id } : undefined
+  return caller?.kind === 'token' ? { kind: 'token', name: nameOrId(caller) } : undefined
 }
 
-type AuditContext = Pick<ApiContext, 'audit' | 'clock'>
+type AuditContext = Pick<ApiContext, 'audit' | 'clock' | 'store'>
 
 /** Wraps the routes so that the audit log records their requests. */
 export function auditedGroup(context: AuditContext, group: RouteGroup): RouteGroup {
@@ -157,7 +158,7 @@ export async function auditEachUnit(
 }
 
 function noteUse(audit: ApiContext['audit'], caller: Caller): void {
-  if (caller.kind === 'token' || caller.kind === 'user') audit.noteUse(caller.id)
+  if (caller.kind === 'token') audit.noteUse(caller.id)
 }
 
 async function record(
@@ -193,11 +194,18 @@ const entryOf = (
   result,
 })
 
-function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry, 'caller' | 'id'> {
+type CallerFields = Pick<AuditEntry, 'caller' | 'id' | 'name'>
+
+const tokenFields = ({ id, name }: TokenIdentity): CallerFields => ({
+  caller: 'token',
+  id,
+  ...(name !== undefined && { name }),
+})
+
+function callerFieldsOf({ caller, url, body }: AuditedRequest): CallerFields {
   switch (caller.kind) {
     case 'token':
-    case 'user':
-      return { caller: caller.kind, id: caller.id }
+      return tokenFields(caller)
     case 'machine':
       return { caller: 'machine', id: caller.machineId }
     case 'root':
@@ -210,31 +218,14 @@ function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry,
   }
 }
 
-/**
- * A client gets these error codes only if it has a correct token secret, or a key that is listed in its user record.
- * So the id that the client claims can be trusted. With any other code, the client may have invented the id.
- */
-const codesThatProveIdentity: ReadonlySet<string> = new Set([
-  'JGD_FORBIDDEN',
-  'JGD_TOKEN_EXPIRED',
-  'JGD_CERTIFICATE_EXPIRED',
-])
-
-function claimedIdentity({ bearer, user }: ApiClient): Pick<AuditEntry, 'caller' | 'id'> {
-  if (bearer === undefined) {
-    return user === undefined ? { caller: 'anonymous' } : { caller: 'user', id: user.name }
-  }
-  const id = parseBearer(bearer)?.id
-  return id === undefined ? { caller: 'anonymous' } : { caller: 'token', id }
-}
-
 /** Records a request whose caller could not prove who it is, or has too few permissions. */
 export function recordRefusal(context: AuditContext, request: FailedRequest, error: unknown): void {
-  const result = resultOf(error)
-  const { client } = request
+  const { bearer } = request.client
+  // Anyone can send the id of another's token, so only the right secret puts a token into the entry.
+  const token = bearer === undefined ? undefined : verifiedToken(context.store, bearer)
   context.audit.recordDeduplicated({
-    ...entryOf(context, request, result),
-    ...(codesThatProveIdentity.has(result) && claimedIdentity(client)),
+    ...entryOf(context, request, resultOf(error)),
+    ...(token && tokenFields(token)),
   })
 }
 

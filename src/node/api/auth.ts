@@ -1,12 +1,11 @@
 /** Authorization: identifies the client and checks its permissions. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import { admissions, machines, members, users } from '../../core/records/keyspace.ts'
+import { admissions, machines, members } from '../../core/records/keyspace.ts'
 import { isListedKey } from '../../core/trust/admission.ts'
 import type { Refusal } from '../../core/trust/refusal.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
 import { limitsOf, limitsText, patternsOfServices } from '../../core/trust/token-limits.ts'
 import { rootNeedsNoToken } from '../../core/trust/token-text.ts'
-import { checkUser } from '../../core/trust/user-check.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { authorizeBearer } from '../enrol/tokens.ts'
@@ -16,7 +15,7 @@ import { readProject } from '../workloads/projects/project-state.ts'
 
 /**
  * Resolves with the verified caller. Rejects with JGD_UNAUTHENTICATED, JGD_FORBIDDEN, JGD_TOKEN_INVALID,
- * JGD_TOKEN_EXPIRED, JGD_CERTIFICATE_EXPIRED, JGD_KEY_UNKNOWN or JGD_WRONG_CLUSTER.
+ * JGD_TOKEN_EXPIRED, JGD_KEY_UNKNOWN or JGD_WRONG_CLUSTER.
  *
  * Requests on the Unix socket come from root, and may do everything. There are two exceptions: a request with a token
  * has only the permissions of the token, and on a restricted worker, root has no permissions in the cluster.
@@ -31,7 +30,7 @@ export async function authorize(
 ): Promise<Caller> {
   if (access === 'open') return { kind: 'anonymous' }
   if (access === 'machine') return authorizeMachine(context, client)
-  const { listener, bearer, user } = client
+  const { listener, bearer } = client
   const isRoot = listener === 'socket'
   const isThisMachineRestrictedWorker = context.apiForwarder?.() !== undefined
   if (isThisMachineRestrictedWorker && !(isRoot && isNeverForwarded === true)) {
@@ -41,26 +40,16 @@ export async function authorize(
   }
   // A restricted worker cannot check tokens, so it ignores a token that root sends.
   if (isRoot && (bearer === undefined || isThisMachineRestrictedWorker)) return { kind: 'root' }
-  if (bearer !== undefined) {
-    const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
-      throw isRoot ? withRootHint(error) : error
-    })
-    const { id, project } = token
-    if (allowsLimitedTokens !== true && !(allowsLimitedTokens && project)) requireUnlimited(token)
-    if (project === undefined) return { kind: 'token', id, permissions: token }
-    const { records } = await readProject(context.store, project)
-    return {
-      kind: 'token',
-      id,
-      permissions: { ...token, units: patternsOfServices(records.keys()) },
-    }
-  }
-  if (user === undefined) throw missingCredentialsError(client, access)
-  const record = (await readLocalRecord(context.store, users, user.name))?.value
-  const verdict = checkUser({ ...user, record, nowMs: context.clock.wallMs() }, access)
-  if (verdict.kind === 'refused') throw errorOf(verdict)
-  if (allowsLimitedTokens !== true) requireUnlimited(verdict.record)
-  return { kind: 'user', id: user.name, permissions: verdict.record }
+  if (bearer === undefined) throw missingCredentialsError(client, access)
+  const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
+    throw isRoot ? withRootHint(error) : error
+  })
+  const { id, name, project } = token
+  if (allowsLimitedTokens !== true && !(allowsLimitedTokens && project)) requireUnlimited(token)
+  if (project === undefined) return { kind: 'token', id, name, permissions: token }
+  const { records } = await readProject(context.store, project)
+  const permissions = { ...token, units: patternsOfServices(records.keys()) }
+  return { kind: 'token', id, name, permissions }
 }
 
 /**
@@ -100,7 +89,7 @@ function requireUnlimited(permissions: ClientPermissions): void {
   if (limits === undefined) return
   const message = `your access is limited to ${limitsText(limits)}, and this request concerns the whole cluster`
   throw new JangadaError('JGD_FORBIDDEN', message, {
-    hint: 'use a token or certificate that was created without --units, --machines and --project',
+    hint: 'use a token that was created without --units, --machines and --project',
   })
 }
 
@@ -116,10 +105,7 @@ const noPermissionsOnWorkerError = (access: ApiScope): JangadaError =>
     },
   )
 
-/**
- * A restricted worker forwards tokens to a member, but cannot prove to the member that a user has connected
- * with a certificate.
- */
+/** Names a voter, so that the client does not show its token to this worker. */
 async function cannotCheckError({ store }: ApiContext): Promise<JangadaError> {
   const message = 'this machine was admitted as a worker and cannot check who you are'
   const [member] = await listRecords(store, members, 'local').catch(() => [])
@@ -137,11 +123,9 @@ function missingCredentialsError(
   access: ApiScope,
 ): JangadaError {
   if (certificateError !== undefined) return errorOf(certificateError)
-  const hint = `create a certificate for yourself with "jangada cluster user add NAME --scope ${access}", or a token with "jangada token add --scope ${access}"`
+  const hint = `create a token: jangada token add NAME --scope ${access}`
   return machine === undefined
-    ? new JangadaError('JGD_UNAUTHENTICATED', 'this request needs a token or a certificate', {
-        hint,
-      })
+    ? new JangadaError('JGD_UNAUTHENTICATED', 'this request needs a token', { hint })
     : new JangadaError('JGD_FORBIDDEN', 'the certificate of a machine gives no access here', {
         hint,
       })

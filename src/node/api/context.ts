@@ -32,7 +32,6 @@ import type { AskBmc } from '../power/bmc-calls.ts'
 import type { SendWakeOnLanFrom } from '../power/send-wake.ts'
 import type { RotationOutcome, RotationRequest } from '../enrol/rotate-ca.ts'
 import type { EnrolResponse, EnrolRequest, RenewRequest } from '../enrol/messages.ts'
-import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
@@ -95,11 +94,6 @@ export interface ApiContext {
     peer: PeerIdentity,
     request: RenewRequest,
   ) => Promise<{ readonly certificatePem: string }>
-  /**
-   * Issues the certificate of a user. A machine without the CA's key forwards the request to a machine that
-   * has it.
-   */
-  readonly issueUserCertificate: (request: UserCertificateRequest) => Promise<string>
   /**
    * Connects to the cluster machine at `address`, even if the machine's record has a different address. Resolves with
    * the machine's id. Rejects with JGD_UNREACHABLE.

@@ -1,5 +1,5 @@
 /**
- * Ends long requests whose token or user was revoked or has expired: watches, followed logs, exec sessions and
+ * Ends long requests whose token was revoked or has expired: watches, followed logs, exec sessions and
  * uploads. This happens in one place for all routes, including requests that a worker
  * has forwarded.
  */
@@ -173,14 +173,14 @@ const changedPermissionsError = (): JangadaError =>
     hint: 'send the request again',
   })
 
-const credentialsOf = ({ client: { bearer, user }, route }: OpenRequest): string =>
-  [bearer, user?.name, user?.keyHash, route.access, route.allowsLimitedTokens].join(' ')
+const credentialsOf = ({ client: { bearer }, route }: OpenRequest): string =>
+  [bearer, route.access, route.allowsLimitedTokens].join(' ')
 
 /** Copies the client, with a `disconnectSignal` that also aborts when its access is revoked. */
 function clientWith({ client, revoked }: OpenRequest): ApiClient {
-  const { listener, address, localAddress, bearer, user } = client
+  const { listener, address, localAddress, bearer } = client
   const base = new LazyDisconnect(() => AbortSignal.any([client.disconnectSignal, revoked.signal]))
-  return Object.assign(base, { listener, address, localAddress, bearer, user })
+  return Object.assign(base, { listener, address, localAddress, bearer })
 }
 
 /**

@@ -63,7 +63,8 @@ const auditRowSchema = namedSchema('AuditRow', 'An entry of the audit log.', {
     atMs: 'When the request ended. In Unix milliseconds.',
     caller:
       "`root`: the request came over the machine's Unix socket. `anonymous`: it was not authenticated.",
-    id: 'The id of the token or machine, or the name of the user.',
+    id: 'The id of the token or machine.',
+    name: 'The name of the token.',
     address: "The client's address; empty for the Unix socket.",
     method: 'The HTTP method.',
     url: 'The path and the query string. Bodies are never recorded.',

@@ -11,7 +11,7 @@ import { healths } from '../../base/units/run.ts'
 import { clusterSettingsSchema } from '../../core/records/schemas/cluster.ts'
 import { eventSchema } from '../../core/records/schemas/event.ts'
 import { diskSchema as diskRecordSchema } from '../../core/records/schemas/machine.ts'
-import { tokenSchema, userSchema } from '../../core/records/schemas/trust.ts'
+import { tokenSchema } from '../../core/records/schemas/trust.ts'
 import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { boolean, namedSchema, fieldsOf, flag, integer, list, map } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
@@ -232,8 +232,8 @@ export const publicEventSchema = namedSchema('PublicEvent', 'An event of the clu
     Type.Object({
       kind: oneOf([...authorKinds]),
       name: string(
-        "The user's name, the token's id, or the machine's name. Callers with the " +
-          'scope `monitor` get an empty string for users and tokens.',
+        "The token's name or id, or the machine's name. Callers with the " +
+          'scope `monitor` get an empty string for tokens.',
       ),
     }),
     { description: 'The author of the event; null if it is not known.' },
@@ -773,8 +773,8 @@ export const caRotatedSchema = namedSchema('CaRotated', 'The CA after a request 
 })
 export type CaRotated = Shape<typeof caRotatedSchema>
 
-/** The permissions that a token or a user has in addition to the scope. */
-export const permissionsFields = fieldsOf(userSchema, {
+/** The permissions that a token has in addition to the scope. */
+export const permissionsFields = fieldsOf(tokenSchema, {
   privileged: 'With the scope `deploy`: units with privileged settings may be submitted.',
   hostUnits: 'With the scope `deploy`: host units may be submitted.',
   units: 'Patterns of unit names. If set, access is limited to matching units.',
@@ -794,6 +794,7 @@ const lifetimeFields = {
 const tokenRowSchema = namedSchema('TokenRow', 'A token, without its secret.', {
   ...fieldsOf(tokenSchema, {
     id: 'The id of the token: 16 hex digits.',
+    name: 'Who holds the token.',
     scope: '`machine`: a join token.',
     roleCeiling: 'For a join token: the highest role of the machines that join with it.',
     usesLeft: 'For a join token: the number of machines that may still join with it.',
@@ -817,27 +818,6 @@ export const tokenCreatedSchema = namedSchema('TokenCreated', 'A new token.', {
   expiresMs: lifetimeFields.expiresMs,
 })
 export type TokenCreated = Shape<typeof tokenCreatedSchema>
-
-const userRowSchema = namedSchema('UserRow', 'A person or program with a certificate.', {
-  ...fieldsOf(userSchema, { name: 'The name of the user.', scope: 'The scope.' }),
-  ...permissionsFields,
-  ...lifetimeFields,
-})
-export type UserRow = Shape<typeof userRowSchema>
-
-export const usersResponseSchema = namedSchema('UsersResponse', 'All users.', {
-  users: list(userRowSchema),
-  silentMachines: silentMachinesField,
-})
-export type UsersResponse = Shape<typeof usersResponseSchema>
-
-export const userCreatedSchema = namedSchema('UserCreated', 'A new user.', {
-  name: userRowSchema.properties.name,
-  expiresMs: lifetimeFields.expiresMs,
-  certificatePem: string('The certificate of the user.'),
-  caCertificatePem: string('The CA that signs the certificates of the nodes.'),
-})
-export type UserCreated = Shape<typeof userCreatedSchema>
 
 const imageNodeRowSchema = namedSchema('ImageNodeRow', 'A machine that stores a system image.', {
   id: machineIdField,

@@ -29,11 +29,6 @@ export interface ApiClient {
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string | undefined
   /**
-   * The user in the client certificate. The client has proved that it holds the certificate's
-   * private key. The API checks that the user's record lists the key.
-   */
-  readonly user?: { readonly name: string; readonly keyHash: string } | undefined
-  /**
    * The machine in the client certificate. The API still checks that the machine's admission record
    * lists the key.
    */
@@ -51,7 +46,7 @@ export interface ApiClient {
   readonly markAuthenticated?: () => void
 }
 
-/** The permissions of a token or a user: see `core/records/schemas/trust.ts`. */
+/** The permissions of a token: see `core/records/schemas/trust.ts`. */
 export type ClientPermissions = Pick<
   TokenRecord,
   'scope' | 'privileged' | 'hostUnits' | 'units' | 'machines' | 'project'
@@ -61,13 +56,11 @@ export type ClientPermissions = Pick<
 export type Caller =
   /** Root on this machine, over the socket. */
   | { readonly kind: 'root' }
-  /**
-   * A client with an API token, or a user with a certificate. `id`: the id of the token, or the name of the
-   * user.
-   */
+  /** A client with an API token. */
   | {
-      readonly kind: 'token' | 'user'
+      readonly kind: 'token'
       readonly id: string
+      readonly name?: string | undefined
       readonly permissions: ClientPermissions
     }
   | { readonly kind: 'machine'; readonly machineId: string }
@@ -78,7 +71,7 @@ export type Caller =
   | { readonly kind: 'anonymous' }
 
 export function permissionsOf(caller: Caller): Permissions {
-  if (caller.kind !== 'token' && caller.kind !== 'user') {
+  if (caller.kind !== 'token') {
     const isRoot = caller.kind === 'root'
     return {
       isPrivileged: isRoot,
@@ -104,7 +97,7 @@ export const isAdministrator = (caller: Caller): boolean =>
  * The permission that a route requires.
  * - `open`: no authentication, or the handler checks a credential in the request itself.
  * - `machine`: the certificate of an admitted machine.
- * - The others: a token or a user with at least that scope.
+ * - The others: a token with at least that scope.
  */
 export type Access = 'open' | 'machine' | ApiScope
 

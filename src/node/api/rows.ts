@@ -616,7 +616,7 @@ export function eventRow(event: EventRecord): PublicEvent {
 }
 
 /**
- * The public form of an event. It says that a user or token has acted, but not which one. `machines` has the record of
+ * The public form of an event. It says that a token has acted, but not which one. `machines` has the record of
  * the event's machine, if that record exists.
  */
 export function publicEventRow(
@@ -625,7 +625,7 @@ export function publicEventRow(
 ): PublicEvent {
   const { kind, message, unit, author } = event
   const machine = machines.get(event.machine)?.name ?? event.machine
-  const isClient = author?.kind === 'user' || author?.kind === 'token'
+  const isClient = author?.kind === 'token'
   return {
     ...event,
     message: publicMessageOf(kind, message, { unit, machine }),

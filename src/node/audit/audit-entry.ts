@@ -10,15 +10,16 @@ export const auditEntrySchema = Type.Object({
   caller: Type.Union([
     Type.Literal('root'),
     Type.Literal('token'),
-    Type.Literal('user'),
     Type.Literal('machine'),
     Type.Literal('anonymous'),
   ]),
   /**
-   * The id of the token or machine, or the name of the user. A machine that is joining is recorded as `anonymous`, with
+   * The id of the token or machine. A machine that is joining is recorded as `anonymous`, with
    * the id of its join token.
    */
   id: Type.Optional(Type.String({ maxLength: 64 })),
+  /** The name of the token. A later token may have the same name, but never the same id. */
+  name: Type.Optional(Type.String({ maxLength: 64 })),
   /** The client's address; empty for the Unix socket. */
   address: Type.String({ maxLength: 64 }),
   method: Type.String({ maxLength: 16 }),
@@ -45,7 +46,7 @@ export const auditEntriesMax = 1000
 export const auditQuerySchema = Type.Object({
   sinceMs: Type.Optional(Type.Number()),
   untilMs: Type.Optional(Type.Number()),
-  /** The id of a token, or the name of a user. */
+  /** The id or the name of a token. */
   callerId: Type.Optional(Type.String({ maxLength: 64 })),
   unit: Type.Optional(Type.String({ maxLength: 512 })),
   /** If more entries match, only the newest are returned. */
@@ -54,12 +55,12 @@ export const auditQuerySchema = Type.Object({
 export type AuditQuery = Type.Static<typeof auditQuerySchema>
 
 export const matchesQuery = (
-  { atMs, id, unit }: AuditEntry,
+  { atMs, id, name, unit }: AuditEntry,
   { sinceMs = -Infinity, untilMs = Infinity, ...query }: AuditQuery,
 ): boolean =>
   atMs >= sinceMs &&
   atMs <= untilMs &&
-  (query.callerId === undefined || query.callerId === id) &&
+  (query.callerId === undefined || query.callerId === id || query.callerId === name) &&
   (query.unit === undefined || query.unit === unit)
 
 /** An entry that is dated later than this from now comes from a wrong clock. */

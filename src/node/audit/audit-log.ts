@@ -45,10 +45,10 @@ const repeatCountersMax = 100
 const clockStepMs = 3_600_000
 
 const usesPath = 'audit/token-uses.json'
-/** The last-seen time of a token or user is accurate to half a minute, and reaches the disk within a minute. */
+/** The last-seen time of a token is accurate to half a minute, and reaches the disk within a minute. */
 const usePrecisionMs = 30_000
 const saveUsesAfterMs = 60_000
-/** Maximum number of tokens and users whose last use is remembered. */
+/** Maximum number of tokens whose last use is remembered. */
 const usesMax = 10_000
 
 export interface AuditLogOptions {
@@ -66,7 +66,7 @@ export class AuditLog {
    */
   #repeatCounters = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
   /**
-   * When each token and user was last seen on this node, the least recent first. Invariant: at most
+   * When each token was last seen on this node, the least recent first. Invariant: at most
    * `usesMax`.
    */
   readonly #uses = new Map<string, number>()
@@ -150,10 +150,7 @@ export class AuditLog {
     return newestEntries(found, query.limit, this.#options.clock.wallMs())
   }
 
-  /**
-   * Called for each request with a valid token or from a user. `id`: the id of the token, or the name of the
-   * user.
-   */
+  /** Called for each request with a valid token. */
   noteUse(id: string): void {
     if (this.#isClosed) return
     const nowMs = this.#options.clock.wallMs()
@@ -162,7 +159,7 @@ export class AuditLog {
     this.#saveTimer ??= this.#options.clock.after(saveUsesAfterMs, () => void this.#saveUses())
   }
 
-  /** When each token and user was last seen here, by id or name. */
+  /** When each token was last seen here, by id. */
   async lastUses(): Promise<Readonly<Record<string, number>>> {
     await this.#readUses()
     return Object.fromEntries(this.#uses)

@@ -13,7 +13,7 @@ export const readAuditCall = defineCall({
   timeoutMs: 5000,
 })
 
-/** When each token or user was last used, in ms since 1970. The keys are token ids and user names. */
+/** When each token was last used, in ms since 1970. The keys are token ids. */
 export const lastUsesCall = defineCall({
   name: 'audit.last-uses',
   callers: 'trusted',

@@ -15,6 +15,7 @@ import type { BackupTask } from '../../core/records/schemas/backup.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { ProjectRecord } from '../../core/records/schemas/project.ts'
 import type { TokenRecord } from '../../core/records/schemas/trust.ts'
+import { nameOrId } from '../../core/trust/token-name.ts'
 import type { StoredUnit, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import { maxOperationsPerTransaction, maxValueBytes } from '../../core/store/types.ts'
 import { isOrphaned } from '../../core/volumes/begin.ts'
@@ -26,6 +27,7 @@ import {
   unchanged,
 } from '../cluster-state/record-access.ts'
 import { readCa } from '../enrol/ca.ts'
+import { listTokens } from '../enrol/tokens.ts'
 import { awaitOperation } from '../volumes/client.ts'
 import { readVolumeModel, type VolumeModel } from '../volumes/operations.ts'
 import { describeAsked, findBackup, hintIfAbsent } from './choice.ts'
@@ -228,7 +230,9 @@ async function restoreRecords(
       deployed.includes(project.name) ? servicesOf(project) : [],
     ),
   ])
+  const replaced = isNewCluster ? await findReplacedTokens(work, records) : []
   const adapted = [...records]
+    .filter(([key]) => !replaced.includes(key))
     .filter(([, value]) => !deployed.includes((value as { project?: string }).project ?? ''))
     .flatMap(([key, value]) => adapt(key, value, model, isNewCluster))
   // The rollout controller deletes a revision to which nothing points, so each service arrives in one piece.
@@ -236,6 +240,23 @@ async function restoreRecords(
   await createMissing(work, groups.get(undefined) ?? [])
   for (const [service, group] of groups)
     if (service !== undefined && !skipped.has(service)) await createMissing(work, group)
+}
+
+/** The keys of the backup's tokens whose names the new cluster has given to others. */
+async function findReplacedTokens(
+  { store, notes }: Work,
+  records: SavedRecords,
+): Promise<string[]> {
+  const current = await listTokens(store)
+  const replaced = recordsOf(records, keyspace.tokens).filter(
+    ({ id, name }) =>
+      name !== undefined && current.some((each) => each.name === name && each.id !== id),
+  )
+  if (replaced.length > 0)
+    notes.push(
+      `These tokens were added again, so the old ones stay invalid: ${listNames(replaced.map(nameOrId))}`,
+    )
+  return replaced.map(({ id }) => keyspace.tokens.key(id))
 }
 
 type Entry = readonly [key: string, value: Saved]
@@ -261,7 +282,7 @@ function adapt(key: string, value: Saved, model: VolumeModel, isNewCluster: bool
   }
   if (is(keyspace.floatingAddresses)) return [[key, { ...(value as object), holder: undefined }]]
   // The cluster of the backup may have revoked them since. A join token names the old cluster.
-  const isRevoked = (is(keyspace.tokens) || is(keyspace.users)) && !isNewCluster
+  const isRevoked = is(keyspace.tokens) && !isNewCluster
   const isJoinToken = is(keyspace.tokens) && (value as TokenRecord).scope === 'machine'
   return isRevoked || isJoinToken || is(keyspace.clusterSettings) ? [] : [[key, value]]
 }
@@ -279,7 +300,6 @@ async function restoreSettings(work: Work, old: ClusterSettingsRecord): Promise<
   const pin = crypto.keyHashOf((await readCa(store)).value.certificatePem)
   notes.push(
     `API tokens work again when you replace their first three parts with A1.${clusterId}.${pin}`,
-    'Users need certificates from the new CA: jangada cluster user add NAME --replace',
   )
   if ((await listRecords(store, keyspace.backupTargets, 'local')).length === 0)
     notes.push('This cluster makes no backups until you run "jangada backup add"')

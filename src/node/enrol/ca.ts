@@ -1,4 +1,4 @@
-/** The CA of the cluster, which signs the certificates of its machines and users. */
+/** The CA of the cluster, which signs the certificates of its machines. */
 import { assert } from '../../base/assert.ts'
 import type { ClusterId } from '../../base/ids.ts'
 import { caCertificate } from '../../core/records/keyspace.ts'

@@ -47,11 +47,6 @@ import {
   type RotationRequest,
   rotationRequestSchema,
 } from './rotate-ca.ts'
-import {
-  issueUserCertificate,
-  type UserCertificateRequest,
-  userCertificateRequestSchema,
-} from './users.ts'
 
 const callTimeoutMs = 8000
 
@@ -77,14 +72,6 @@ const renewCall = defineCall({
   name: 'enrol.renew',
   callers: 'all',
   request: Type.Object({ request: renewRequestSchema, peer: identitySchema }),
-  response: certificateSchema,
-  timeoutMs: callTimeoutMs,
-})
-
-const userCertificateCall = defineCall({
-  name: 'user.certificate',
-  callers: 'trusted',
-  request: userCertificateRequestSchema,
   response: certificateSchema,
   timeoutMs: callTimeoutMs,
 })
@@ -148,7 +135,6 @@ export class KeyHolders {
     return [
       handle(enrolCall, (request, { peer }) => this.#enrolFor(peer, request)),
       handle(renewCall, (request, { peer }) => this.#renewFor(peer, request)),
-      handle(userCertificateCall, (request) => issueUserCertificate(context, request)),
       handle(rotateCaCall, (request) => rotateCa(context, request)),
       handle(registryLoginCall, ({ registry }, { peer }) => this.#openRegistryFor(peer, registry)),
       handle(createNonceCall, (body) => this.#createBootNonce(body)),
@@ -162,10 +148,6 @@ export class KeyHolders {
 
   renew(peer: PeerIdentity, request: RenewRequest): Promise<ResponseOf<typeof renewCall>> {
     return this.#ask(renewCall, { peer, request })
-  }
-
-  async issueUserCertificate(request: UserCertificateRequest): Promise<string> {
-    return (await this.#ask(userCertificateCall, request)).certificatePem
   }
 
   rotateCa(request: RotationRequest): Promise<RotationOutcome> {

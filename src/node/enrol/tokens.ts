@@ -4,7 +4,7 @@
  */
 import { fromHex, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { tokens } from '../../core/records/keyspace.ts'
+import { namedToken, tokens } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { TokenRecord } from '../../core/records/schemas/trust.ts'
 import {
@@ -14,6 +14,7 @@ import {
   type TokenScope,
 } from '../../core/trust/token-check.ts'
 import { limitsOf, parseUnitPattern, permissionsText } from '../../core/trust/token-limits.ts'
+import { whyNotTokenName } from '../../core/trust/token-name.ts'
 import {
   formatToken,
   parseBearer,
@@ -26,7 +27,13 @@ import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import { readLocalRecord, readRecord, type RecordStore } from '../cluster-state/record-access.ts'
+import {
+  decideAndCommit,
+  readLocalRecord,
+  readRecord,
+  type RecordStore,
+  unchanged,
+} from '../cluster-state/record-access.ts'
 import type { EnrolContext } from './context.ts'
 import { isProjectName } from '../../base/units/projects.ts'
 
@@ -34,13 +41,14 @@ import { isProjectName } from '../../base/units/projects.ts'
 const joinTokenUsesMax = 10_000
 const tokenLifetimeMsMax = 20 * 365 * 86_400_000
 
-/** The permissions that a token or user has in addition to its scope: see `core/records/schemas/trust.ts`. */
-export type TokenPermissions = Pick<
+/** The permissions that a token has in addition to its scope: see `core/records/schemas/trust.ts`. */
+type TokenPermissions = Pick<
   TokenRecord,
   'privileged' | 'hostUnits' | 'units' | 'machines' | 'project'
 >
 
 export interface TokenRequest extends TokenPermissions {
+  readonly name?: string
   readonly scope: TokenScope
   readonly roleCeiling: TokenRecord['roleCeiling']
   /** The number of machines that may join with the token; ignored for API scopes. */
@@ -49,6 +57,7 @@ export interface TokenRequest extends TokenPermissions {
 }
 
 interface MintInput extends Pick<TokenText, 'use' | 'clusterId' | 'pin'>, TokenPermissions {
+  readonly name?: string
   readonly scope: TokenScope
   readonly roleCeiling: TokenRecord['roleCeiling']
   readonly usesLeft: number
@@ -68,7 +77,7 @@ export function mintToken(
 }
 
 /**
- * `jangada token add`. Rejects with JGD_BAD_REQUEST if `uses` or `lifetimeMs` is out of bounds. The
+ * `jangada token add`. Rejects with JGD_BAD_REQUEST for a wrong value, and with JGD_CONFLICT if the name is taken. The
  * token's text is returned once and stored nowhere.
  */
 export async function createToken(
@@ -81,7 +90,10 @@ export async function createToken(
   if (use === 'join' && !isWithin(uses, 1, joinTokenUsesMax)) {
     throw outOfBoundsError(`a join token has 1 to ${joinTokenUsesMax} uses`)
   }
-  checkLifetime(lifetimeMs)
+  if (!isWithin(lifetimeMs, 1, tokenLifetimeMsMax))
+    throw outOfBoundsError('the lifetime is between 1 ms and 20 years')
+  const { name } = request
+  if (name !== undefined) checkName(name, scope)
   const permissions = checkPermissions(scope, {
     ...(privileged && { privileged }),
     ...(hostUnits && { hostUnits }),
@@ -91,6 +103,7 @@ export async function createToken(
   })
   const minted = mintToken(context, {
     ...permissions,
+    ...(name !== undefined && { name }),
     use,
     clusterId: context.clusterId,
     pin: context.crypto.keyHashOf(caCertificatePem),
@@ -99,28 +112,55 @@ export async function createToken(
     usesLeft: use === 'join' ? uses : 0,
     expiresMs: context.clock.wallMs() + lifetimeMs,
   })
-  const { id } = minted.record
-  const more = permissionsText(permissions)
-  const message = `token ${id} was created with the scope ${scope}${more === '' ? '' : ` (${more})`}`
-  const then = [
-    tokens.put(minted.record, id),
-    putEvent(context, { kind: 'token.created', severity: 'info', message }),
-  ]
-  await context.store.transact({ compare: [], then, otherwise: [] })
+  await storeToken(context, minted.record)
   return minted
 }
 
-/** Throws JGD_BAD_REQUEST. Applies to tokens and to the certificates of users. */
-export function checkLifetime(lifetimeMs: number): void {
-  if (isWithin(lifetimeMs, 1, tokenLifetimeMsMax)) return
-  throw outOfBoundsError('the lifetime is between 1 ms and 20 years')
+function checkName(name: string, scope: TokenScope): void {
+  const why = scope === 'machine' ? 'join tokens have no names' : whyNotTokenName(name)
+  if (why === undefined) return
+  // The name is not quoted: it may be a token that was pasted by mistake.
+  throw new JangadaError('JGD_BAD_REQUEST', `the token cannot have this name: ${why}`, {
+    hint: 'for example: jangada token add alice --scope read',
+  })
 }
 
+async function storeToken(
+  context: Pick<EnrolContext, 'store' | 'clock' | 'entropy'>,
+  record: TokenRecord,
+): Promise<void> {
+  const { store } = context
+  const { id, name, scope } = record
+  const more = permissionsText(record)
+  const message = `token ${nameAndId(record)} was created with the scope ${scope}${more === '' ? '' : ` (${more})`}`
+  const then = [
+    tokens.put(record, id),
+    putEvent(context, { kind: 'token.created', severity: 'info', message }),
+  ]
+  if (name === undefined) {
+    await store.transact({ compare: [], then, otherwise: [] })
+    return
+  }
+  await decideAndCommit(store, async () => {
+    const latest = await readRecord(store, namedToken, 'latest')
+    if ((await listTokens(store)).some((each) => each.name === name && each.id !== id)) {
+      throw new JangadaError('JGD_CONFLICT', `the token ${name} exists`, {
+        hint: `choose another name, or revoke it first: jangada token rm ${name}`,
+      })
+    }
+    return {
+      compare: [unchanged(namedToken.key('latest'), latest)],
+      then: [...then, namedToken.put({ v: 1, id }, 'latest')],
+      value: undefined,
+    }
+  })
+}
+
+const nameAndId = ({ id, name }: TokenRecord): string =>
+  name === undefined ? id : `${name} (${id})`
+
 /** Throws JGD_BAD_REQUEST for permissions that have no meaning with the scope. */
-export function checkPermissions(
-  scope: TokenScope,
-  permissions: TokenPermissions,
-): TokenPermissions {
+function checkPermissions(scope: TokenScope, permissions: TokenPermissions): TokenPermissions {
   if ((permissions.privileged ?? permissions.hostUnits) && scope !== 'deploy') {
     const action = permissions.privileged ? 'be privileged' : 'submit host units'
     throw new JangadaError('JGD_BAD_REQUEST', `the scope ${scope} cannot ${action}`, {
@@ -206,6 +246,10 @@ export async function authorizeBearer(
 const verifiedTokens = new WeakMap<RecordStore, Map<string, Stored<TokenRecord>>>()
 const verifiedTokensMax = 1000
 
+/** The token for which `authorizeBearer` has lately seen this right secret. It may have expired or been revoked. */
+export const verifiedToken = (store: RecordStore, bearer: string): TokenRecord | undefined =>
+  verifiedTokens.get(store)?.get(bearer)?.value
+
 /**
  * Like `lookUpToken`, but reads this node's own copy of the store. A token is hashed and parsed only once while its
  * record stays the same.
@@ -239,17 +283,27 @@ export async function listTokens(store: RecordStore): Promise<TokenRecord[]> {
   return (await listRecords(store, tokens, 'linearizable')).map(({ value }) => value)
 }
 
-/** Revokes a token. Machines that joined with it stay in the cluster. Rejects with JGD_NOT_FOUND. */
+/** Revokes a token, and resolves with its id. Machines that joined with it stay in the cluster. Rejects with JGD_NOT_FOUND. */
 export async function deleteToken(
   context: Pick<EnrolContext, 'store' | 'clock' | 'entropy'>,
-  id: string,
-): Promise<void> {
-  const found = await readRecord(context.store, tokens, id)
-  if (found === undefined) throw new JangadaError('JGD_NOT_FOUND', `token ${id} does not exist`)
-  const message = `token ${id} was revoked`
-  const then = [
-    { kind: 'delete', key: found.key } as const,
-    putEvent(context, { kind: 'token.deleted', severity: 'info', message }),
-  ]
+  nameOrId: string,
+): Promise<string> {
+  // A restore does not compare `namedToken`. If it has raced with a new token of the same name, both go.
+  const found = (await listTokens(context.store)).filter(
+    ({ id, name }) => id === nameOrId || name === nameOrId,
+  )
+  if (found[0] === undefined) {
+    throw new JangadaError('JGD_NOT_FOUND', `token ${nameOrId} does not exist`, {
+      hint: 'jangada token ls',
+    })
+  }
+  const then = found.flatMap((record) => {
+    const message = `token ${nameAndId(record)} was revoked`
+    return [
+      { kind: 'delete', key: tokens.key(record.id) } as const,
+      putEvent(context, { kind: 'token.deleted', severity: 'info', message }),
+    ]
+  })
   await context.store.transact({ compare: [], then, otherwise: [] })
+  return found[0].id
 }

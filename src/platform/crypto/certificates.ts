@@ -97,11 +97,12 @@ export function factsOf(certificate: X509Certificate): CertificateFacts | undefi
   const machineId = subject.get('CN')
   const clusterId = subject.get('O')
   if (machineId === undefined || clusterId === undefined) return undefined
-  if (subject.get('OU') === userOrganizationalUnit) return undefined
+  const roleCeiling = subject.get('OU')
+  if (roleCeiling !== 'voter' && roleCeiling !== 'worker') return undefined
   return {
     machineId,
     clusterId,
-    roleCeiling: subject.get('OU') === 'voter' ? 'voter' : 'worker',
+    roleCeiling,
     keyHash: keyHashOf(certificate),
     notBeforeMs: certificate.validFromDate.getTime(),
     notAfterMs: certificate.validToDate.getTime(),
@@ -109,25 +110,9 @@ export function factsOf(certificate: X509Certificate): CertificateFacts | undefi
   }
 }
 
-/**
- * The organizational unit (OU) in the certificates of users. A machine's certificate has its role ceiling there
- * instead: `voter` or `worker`, the highest role it is allowed.
- */
-export const userOrganizationalUnit = 'user'
-
-/**
- * The name in a user's certificate; undefined for all other certificates. The signature is not checked, because a user
- * is authenticated by the key hash in the user's record.
- */
-export function userNameOf(certificate: X509Certificate): string | undefined {
-  const subject = readSubject(certificate.subject)
-  return subject.get('OU') === userOrganizationalUnit ? subject.get('CN') : undefined
-}
-
 /** From RFC 5280, section 4.2.1.12: id-kp-serverAuth. */
 const serverUsage = '1.3.6.1.5.5.7.3.1'
 
-/** False for the certificate of a user, who must not be able to pose as a node. */
 export const isServerCertificate = (certificate: X509Certificate): boolean =>
   certificate.keyUsage?.includes(serverUsage) ?? false
 

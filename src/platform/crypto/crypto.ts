@@ -12,7 +12,6 @@ import {
 } from 'node:crypto'
 import { isIP } from 'node:net'
 import { promisify } from 'node:util'
-import type { Extension } from '@peculiar/x509'
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type {
@@ -20,7 +19,6 @@ import type {
   CertificateClaims,
   Crypto,
   KeyPair,
-  UserCertificateClaims,
 } from '../../ports/crypto.ts'
 import {
   factsOf,
@@ -31,7 +29,6 @@ import {
   parseCertificate,
   parseChain,
   publicKeyOf,
-  userOrganizationalUnit,
 } from './certificates.ts'
 import { sealTo, unsealWith } from './sealing.ts'
 import { readServerCertificate } from './server-certificate.ts'
@@ -58,7 +55,6 @@ export function nodeCrypto(): Crypto {
     createCsr: async (key, name) => (await import('./csr.ts')).writeCsr(key, name),
     readCsr,
     issueCertificate,
-    issueUserCertificate,
     createSelfSignedCertificate,
     readCertificate: async (pem, caCertificatePem) => {
       const [certificate, ...issuers] = parseChain(pem)
@@ -231,43 +227,12 @@ async function issueCertificate(
     type: isIP(value) === 0 ? ('dns' as const) : ('ip' as const),
     value,
   }))
-  return signCertificate(ca, claims, {
-    subject: [...subjectOf(claims.machineId, claims.clusterId), { OU: [claims.roleCeiling] }],
-    usages: [x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth],
-    extensions: [new x509.SubjectAlternativeNameExtension(names)],
-  })
-}
-
-async function issueUserCertificate(
-  ca: CertificateAuthority,
-  claims: UserCertificateClaims,
-): Promise<string> {
-  const x509 = await x509Library()
-  return signCertificate(ca, claims, {
-    subject: [...subjectOf(claims.userName, claims.clusterId), { OU: [userOrganizationalUnit] }],
-    usages: [x509.ExtendedKeyUsage.clientAuth],
-    extensions: [],
-  })
-}
-
-interface CertificateParts {
-  readonly subject: Record<string, string[]>[]
-  readonly usages: string[]
-  readonly extensions: readonly Extension[]
-}
-
-async function signCertificate(
-  ca: CertificateAuthority,
-  claims: Pick<CertificateClaims, 'publicKeySpki' | 'notBeforeMs' | 'notAfterMs'>,
-  { subject, usages, extensions }: CertificateParts,
-): Promise<string> {
-  const x509 = await x509Library()
   const { subtle } = webcrypto
   const { privateKey } = await toCryptoKeys(ca.key)
   const publicKey = await subtle.importKey('spki', claims.publicKeySpki, ecdsa, true, ['verify'])
   const issuer = new x509.X509Certificate(ca.certificatePem)
   const certificate = await x509.X509CertificateGenerator.create({
-    subject,
+    subject: [...subjectOf(claims.machineId, claims.clusterId), { OU: [claims.roleCeiling] }],
     issuer: issuer.subjectName,
     publicKey,
     signingKey: privateKey,
@@ -275,8 +240,11 @@ async function signCertificate(
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension(usages),
-      ...extensions,
+      new x509.ExtendedKeyUsageExtension([
+        x509.ExtendedKeyUsage.serverAuth,
+        x509.ExtendedKeyUsage.clientAuth,
+      ]),
+      new x509.SubjectAlternativeNameExtension(names),
       await x509.SubjectKeyIdentifierExtension.create(publicKey),
       await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
     ],

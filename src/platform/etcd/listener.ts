@@ -4,13 +4,12 @@
  */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
-import { createServer as createTlsServer, Server as TlsServer, TLSSocket } from 'node:tls'
+import { createServer as createTlsServer, Server as TlsServer } from 'node:tls'
 import { describeError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { EtcdApi, EtcdClient, EtcdMode } from '../../node/api/etcd/exchange.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
-import { keyHashOf, userNameOf } from '../crypto/certificates.ts'
 import { reportLimits } from '../limits/client-limits.ts'
 import { localConnectionLimits, tlsConnectionLimits } from '../limits/connection-limits.ts'
 import { type EtcdConnection, requestTimeoutMs } from './connection.ts'
@@ -114,15 +113,13 @@ export class EtcdListener {
       // HTTP/1.1 comes first.
       ALPNProtocols: ['http/1.1', 'h2'],
       handshakeTimeout: requestTimeoutMs,
-      requestCert: true,
-      rejectUnauthorized: false,
     }
     const server = createTlsServer(options, (socket) => {
       socket.on('error', () => socket.destroy())
       try {
         this.#accept(socket, socket.alpnProtocol === 'h2')
       } catch (error) {
-        // Anyone can send a certificate, so an error in reading it must not crash the process.
+        // Anyone can connect, so an error here must not crash the process.
         const fields = { listener: 'etcd', cause: describeError(error) }
         this.#options.log.debug('cannot accept a connection', fields)
         socket.destroy()
@@ -148,15 +145,12 @@ export class EtcdListener {
   #clientOf(socket: Socket): EtcdClient {
     const { mode, machineId } = this.#options
     const scheme = mode === 'tls' ? 'https' : 'http'
-    const certificate = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined
-    const name = certificate && userNameOf(certificate)
     let isVerified = false
     return {
       mode,
       machineId,
       address: plainAddress(socket.remoteAddress),
       url: `${scheme}://${plainAddress(socket.localAddress)}:${socket.localPort}`,
-      ...(certificate && name !== undefined && { user: { name, keyHash: keyHashOf(certificate) } }),
       markAuthenticated: () => {
         if (!isVerified) this.#limitedServer.setAuthenticated(socket)
         isVerified = true

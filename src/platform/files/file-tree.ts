@@ -12,7 +12,6 @@ import {
   rm,
   stat,
   symlink,
-  truncate,
   utimes,
   writeFile,
 } from 'node:fs/promises'
@@ -197,19 +196,10 @@ function pathInside(root: string, relative: string): string {
   return path.join(root, relative)
 }
 
-/** The space to reserve for a private file. A key with its certificates takes less than 2 KiB. */
-const privateFileBytes = 8192
-
-/**
- * Creates a file that only its owner can read, and reserves space for it, so that a full disk is detected before the
- * content has been generated. Rejects with JGD_CONFLICT when the name is taken, and otherwise with JGD_USAGE.
- */
-export async function createPrivateFile(name: string): Promise<{
-  readonly write: (text: string) => Promise<void>
-  readonly remove: () => Promise<void>
-}> {
+/** Creates a file that only its owner can read. Rejects with JGD_CONFLICT when the name is taken, and otherwise with JGD_USAGE. */
+export async function createPrivateFile(name: string, text: string): Promise<void> {
   try {
-    await writeFile(name, '\n'.repeat(privateFileBytes), { mode: 0o600, flag: 'wx' })
+    await writeFile(name, text, { mode: 0o600, flag: 'wx' })
   } catch (error) {
     const { code, syscall } = error as NodeJS.ErrnoException
     if (syscall === 'write') await rm(name, { force: true })
@@ -219,12 +209,5 @@ export async function createPrivateFile(name: string): Promise<{
     throw new JangadaError('JGD_CONFLICT', `the file ${name} exists, and is not replaced`, {
       hint: 'move it away, or choose another file',
     })
-  }
-  return {
-    write: async (text) => {
-      await writeFile(name, text, { flag: 'r+' })
-      await truncate(name, Buffer.byteLength(text))
-    },
-    remove: () => rm(name, { force: true }),
   }
 }

@@ -26,9 +26,9 @@ const silenceMs = { repeatable: 4000, final: 20_000 }
  * Opens a connection for each request, because a command makes only a few requests and then ends. TLS and
  * certificates are loaded only for a target that needs them: loading them takes a fifth of a command's run time.
  */
-export function openHttpClient(given: NodeTarget): HttpClient {
+export function openHttpClient(target: NodeTarget): HttpClient {
   let failoverClient: FailoverClient | undefined
-  const sendTo = async (target: Target, request: ClientRequest, failover: Failover | undefined) => {
+  const sendTo = async (request: ClientRequest, failover: Failover | undefined) => {
     if (target.kind === 'socket' || failover === undefined) {
       const socket = await connectTo(target, request.signal)
       return responseOf(await sendRequest(socket, target, request), target)
@@ -46,12 +46,11 @@ export function openHttpClient(given: NodeTarget): HttpClient {
     })
     return responseOf(response, used)
   }
-  let failover = given.kind === 'socket' ? undefined : given.failover
+  let failover = target.kind === 'socket' ? undefined : target.failover
   return {
     request: async (request) => {
-      const target = await withCertificates(given)
       try {
-        return await sendTo(target, request, failover)
+        return await sendTo(request, failover)
       } catch (error) {
         if (target.kind === 'socket' || !isJangadaError(error, 'JGD_NOT_A_VOTER')) throw error
         // A worker answers at the endpoint, and no node has acted on the request.
@@ -60,26 +59,14 @@ export function openHttpClient(given: NodeTarget): HttpClient {
         if (addresses.length === 0) throw error
         failover = { known: { addresses }, onChange: failover?.onChange ?? (async () => {}) }
         failoverClient = undefined
-        return sendTo(target, request, failover)
+        return sendTo(request, failover)
       }
     },
   }
 }
 
-/** A target whose certificates have been read. */
-type Target =
-  | Exclude<NodeTarget, { kind: 'certificate' }>
-  | (PinnedTarget & Extract<NodeTarget, { kind: 'certificate' }>)
-
-/** Rejects with JGD_USAGE if the file does not contain a user's certificates and key. */
-async function withCertificates(target: NodeTarget): Promise<Target> {
-  if (target.kind !== 'certificate') return target
-  const { readUserFile } = await import('../crypto/user-file.ts')
-  return { ...target, ...readUserFile(target.pem) }
-}
-
 async function connectTls(
-  target: Target & PinnedTarget,
+  target: NodeTarget & PinnedTarget,
   signal: AbortSignal | undefined,
 ): Promise<TLSSocket> {
   const { connectPinned } = await import('./pinned-https.ts')
@@ -95,7 +82,7 @@ function connectDeadline(signal: AbortSignal | undefined): AbortSignal {
   return signal === undefined ? timeout : AbortSignal.any([timeout, signal])
 }
 
-function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
+function connectTo(target: NodeTarget, signal: AbortSignal | undefined): Promise<Socket> {
   if (target.kind !== 'socket') return connectTls(target, signal)
   return new Promise((resolve, reject) => {
     const socket = connectSocket({ path: target.path })
@@ -106,7 +93,7 @@ function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Soc
 
 function sendRequest(
   socket: Socket,
-  target: Target,
+  target: NodeTarget,
   { method, path, body, signal }: ClientRequest,
   headers: Readonly<Record<string, string>> = {},
 ): Promise<IncomingMessage> {
@@ -163,7 +150,7 @@ function sendBody(
   }
 }
 
-const responseOf = (response: IncomingMessage, target: Target): ClientResponse => ({
+const responseOf = (response: IncomingMessage, target: NodeTarget): ClientResponse => ({
   status: response.statusCode ?? 0,
   chunks: chunksOf(response, response.socket, target),
 })
@@ -171,7 +158,7 @@ const responseOf = (response: IncomingMessage, target: Target): ClientResponse =
 async function* chunksOf(
   response: IncomingMessage,
   socket: Socket,
-  target: Target,
+  target: NodeTarget,
 ): AsyncGenerator<Uint8Array> {
   try {
     yield* response as AsyncIterable<Uint8Array>
@@ -182,7 +169,7 @@ async function* chunksOf(
   }
 }
 
-function unreachableError(target: Target, error: unknown): JangadaError {
+function unreachableError(target: NodeTarget, error: unknown): JangadaError {
   const addressText = target.kind === 'socket' ? target.path : `${target.host}:${target.port}`
   const code = error instanceof Error && 'code' in error ? error.code : undefined
   const hint = connectionHint(target, code)
@@ -196,7 +183,7 @@ function unreachableError(target: Target, error: unknown): JangadaError {
   )
 }
 
-function connectionHint({ kind }: Target, code: unknown): string {
+function connectionHint({ kind }: NodeTarget, code: unknown): string {
   if (kind !== 'socket') return 'check the address, and that a node runs there'
   if (code === 'EACCES') return 'only root may use the socket: use sudo'
   return (

@@ -6,7 +6,6 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { LazyDisconnect } from '../../base/concurrency/lazy-disconnect.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ApiClient, ApiListener } from '../../node/api/route.ts'
-import { keyHashOf, userNameOf } from '../crypto/certificates.ts'
 import { plainAddress } from '../limits/limited-server.ts'
 import { checkPeer, type TlsIdentity } from '../tls/identity.ts'
 
@@ -87,16 +86,14 @@ function tokenOf(authorization: string): string | undefined {
   return text.slice(colon + 1).trim() || text.slice(0, colon).trim() || undefined
 }
 
-/** A client may connect without a certificate. If it sends one, the certificate must belong to a user or machine. */
+/** A client may connect without a certificate. Only that of a machine identifies it. */
 function peerOf(
   socket: unknown,
   identity: TlsIdentity | undefined,
-): Pick<ApiClient, 'user' | 'machine' | 'certificateError'> {
+): Pick<ApiClient, 'machine' | 'certificateError'> {
   if (identity === undefined || !(socket instanceof TLSSocket)) return {}
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) return {}
-  const name = userNameOf(certificate)
-  if (name !== undefined) return { user: { name, keyHash: keyHashOf(certificate) } }
   // Accept any key here. The API checks later whether the machine's admission record lists the key
   // (`node/api/auth.ts`). If the key is not listed, the machine has no permissions.
   const check = checkPeer(socket, identity, () => 'listed')

@@ -1,5 +1,5 @@
 /**
- * Protects against cross-site request forgery. A browser attaches the user's password or certificate to every request
+ * Protects against cross-site request forgery. A browser attaches the user's password to every request
  * to a node, even when a page on another site sends it. The check works like Go's `http.CrossOriginProtection`:
  * browsers name the source of a request in `Sec-Fetch-Site` or `Origin`, and other clients send neither header.
  */

@@ -17,7 +17,6 @@ import {
   issuersSentWith,
   parseChain,
   publicKeyOf,
-  userNameOf,
 } from '../crypto/certificates.ts'
 
 export interface IdentityFiles {
@@ -113,10 +112,6 @@ export function checkPeer(
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) {
     return refuse('JGD_WRONG_CLUSTER', `${remoteAddress} sent no certificate`)
-  }
-  if (userNameOf(certificate) !== undefined) {
-    const message = `${remoteAddress} sent the certificate of a user, and only machines may connect here`
-    return refuse('JGD_KEY_UNKNOWN', message)
   }
   const facts = factsOf(certificate)
   if (facts === undefined || facts.clusterId !== identity.clusterId) {

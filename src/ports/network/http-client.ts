@@ -32,17 +32,6 @@ export type NodeTarget =
       readonly bearer: string
       readonly failover?: Failover
     }
-  | {
-      readonly kind: 'certificate'
-      readonly host: string
-      readonly port: number
-      /**
-       * The text of the file that `jangada cluster user add` writes: the user's private key and certificate, and the
-       * certificate of the cluster's CA.
-       */
-      readonly pem: string
-      readonly failover?: Failover
-    }
 
 /** The addresses that a client has learned from its cluster, as `IP:PORT`. */
 export interface KnownAddresses {

@@ -19,9 +19,6 @@ export const globalOptions = {
   'token-file': text(
     'File with the API token to use; - is standard input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',
   ),
-  'cert-file': text(
-    'Certificate file from "jangada cluster user add", for an https endpoint; instead of a token [$JANGADA_CERT_FILE]',
-  ),
   // Users try this option because other programs have it. It is declared only to refuse it with an explanation.
   token: { hidden: true, type: 'string', coerce: refuseToken },
   json: { type: 'boolean', describe: 'Print JSON' },

@@ -12,7 +12,6 @@ import { set, settings } from './cluster/settings.ts'
 import { status } from './cluster/status.ts'
 import { token } from './cluster/token.ts'
 import { daemon } from './cluster/daemon.ts'
-import { user } from './cluster/user.ts'
 import { version } from './cluster/version.ts'
 import { defineGroup } from './command.ts'
 import { completion } from './completion/completion.ts'
@@ -122,7 +121,6 @@ const cluster = defineGroup('cluster', 'Configure, upgrade and repair the cluste
   leader,
   snapshot,
   recover,
-  user,
   ca,
 ])
 

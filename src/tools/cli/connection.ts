@@ -6,18 +6,17 @@ import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/tok
 import type { Failover, HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import {
-  type Credentials,
   currentContextName,
   localContext,
   readAddresses,
   readContext,
   saveAddresses,
 } from './contexts/saved-contexts.ts'
-import { isTokenGiven, readToken } from './token-file.ts'
+import { readToken } from './token-file.ts'
 
 export type ConnectionArguments = Pick<
   GlobalArguments,
-  'environment' | 'context' | 'endpoint' | 'token-file' | 'cert-file'
+  'environment' | 'context' | 'endpoint' | 'token-file'
 >
 
 export interface Connection {
@@ -32,18 +31,17 @@ export interface Connection {
   readonly context: string | undefined
   /** Undefined for the socket of this machine's node. */
   readonly endpoint: string | undefined
-  readonly credentials: Credentials | undefined
+  readonly token: string | undefined
 }
 
 /** Rejects with JGD_USAGE, or with JGD_NOT_FOUND for an unknown context. Never falls back to another node. */
 export async function chooseConnection(args: ConnectionArguments): Promise<Connection> {
   const chosen = await chooseNode(args)
-  const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
+  const hasOption = args['token-file'] !== undefined
   // With `--context`, ignore credentials in environment variables. They may belong to another cluster, and a socket
   // connection would not detect that, because it does not verify the cluster's CA.
   if (chosen.chosenBy === '--context' && !hasOption) return chosen
-  const given = await readGivenCredentials(args, chosen.endpoint)
-  return { ...chosen, credentials: given ?? chosen.credentials }
+  return { ...chosen, token: (await readToken(args)) ?? chosen.token }
 }
 
 /**
@@ -53,8 +51,8 @@ export async function chooseConnection(args: ConnectionArguments): Promise<Conne
 export async function chooseNode(args: ConnectionArguments): Promise<Connection> {
   const { defaults, configFiles } = args.environment
   const byContext = async (name: string, chosenBy: Connection['chosenBy']): Promise<Connection> => {
-    const { endpoint, credentials } = await readContext(configFiles, name)
-    return { chosenBy, context: name, endpoint, credentials }
+    const { endpoint, token } = await readContext(configFiles, name)
+    return { chosenBy, context: name, endpoint, token }
   }
   for (const [{ endpoint, context }, endpointSource, contextSource] of [
     [args, '--endpoint', '--context'],
@@ -68,53 +66,20 @@ export async function chooseNode(args: ConnectionArguments): Promise<Connection>
     }
     if (context !== undefined) return byContext(context, contextSource)
     if (endpoint !== undefined) {
-      return { chosenBy: endpointSource, context: undefined, endpoint, credentials: undefined }
+      return { chosenBy: endpointSource, context: undefined, endpoint, token: undefined }
     }
   }
   const current = await currentContextName(configFiles)
   return byContext(current, current === localContext.name ? 'default' : 'jangada context use')
 }
 
-/**
- * Reads the credentials from options or environment variables. `$JANGADA_CERT_FILE` is ignored if a token is given, or
- * if the endpoint is a socket.
- */
-async function readGivenCredentials(
-  args: ConnectionArguments,
-  endpoint: string | undefined,
-): Promise<Credentials | undefined> {
-  const { defaults, readFile } = args.environment
-  const option = args['cert-file']
-  if (option !== undefined && args['token-file'] !== undefined) {
-    throw usageError('--cert-file and --token-file exclude each other')
-  }
-  const isSocket = endpoint === undefined || endpoint.startsWith('unix://')
-  if (option !== undefined && isSocket) {
-    throw usageError(
-      '--cert-file needs --endpoint https://HOST',
-      'HOST must be a machine that may vote: the others cannot check certificates',
-    )
-  }
-  const file = option ?? (isSocket || isTokenGiven(args) ? undefined : defaults.certFile)
-  if (file === undefined) {
-    const token = await readToken(args)
-    return token === undefined ? undefined : { kind: 'token', text: token }
-  }
-  const text = await readFile(file)
-  if (text === undefined) throw usageError(`the certificate file ${file} does not exist`)
-  return { kind: 'certificate', text }
-}
-
 /** Throws JGD_USAGE when the endpoint or the token is not valid. Does not connect until a request is sent. */
 export function openConnection(
   { defaults, openNode }: GlobalArguments['environment'],
-  { endpoint, credentials }: Connection,
+  { endpoint, token }: Connection,
   failover?: Failover,
 ): HttpClient {
-  const target: NodeTarget =
-    credentials?.kind === 'certificate'
-      ? { kind: 'certificate', ...addressOf(endpoint, defaults.ports.api), pem: credentials.text }
-      : targetOf(endpoint, credentials?.text, defaults.socketPath, defaults.ports.api)
+  const target = targetOf(endpoint, token, defaults.socketPath, defaults.ports.api)
   return openNode(
     target.kind === 'socket' || failover === undefined ? target : { ...target, failover },
   )
@@ -177,8 +142,7 @@ export function targetOf(
   apiPort: number,
 ): NodeTarget {
   const path = endpoint === undefined ? socketPath : /^unix:\/\/(\/.+)$/.exec(endpoint)?.[1]
-  const accessHint =
-    'on a machine of the cluster: jangada cluster user add NAME, or jangada token add --scope read'
+  const accessHint = 'on a machine of the cluster: jangada token add NAME --scope read'
   const parsed = token === undefined ? undefined : parseToken(token)
   if (token !== undefined && parsed?.use !== 'api') {
     throw usageError(
@@ -192,7 +156,7 @@ export function targetOf(
   const address = addressOf(endpoint, apiPort)
   if (parsed === undefined) {
     throw usageError(
-      'an https endpoint needs --cert-file, or an API token in --token-file or $JANGADA_TOKEN',
+      'an https endpoint needs an API token in --token-file or $JANGADA_TOKEN',
       accessHint,
     )
   }

@@ -46,7 +46,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'Add and remove machines',
       'Join, remove and readdress machines; choose the voters',
     ),
-    page('access', 'Give and revoke access', 'Tokens, certificates for people, and a new CA'),
+    page('access', 'Give and revoke access', 'Tokens for people and programs, and a new CA'),
     page('what-if', 'Predict a failure', 'See what the loss of a machine or a rack would cost'),
     page('maintenance', 'Maintain a machine', 'Drain it, reboot it, free its disk'),
     page('upgrade', 'Upgrade', 'Replace the binary or the system image of all machines'),

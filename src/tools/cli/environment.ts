@@ -54,8 +54,6 @@ export interface CliEnvironment {
     readonly endpoint: string | undefined
     readonly token: string | undefined
     readonly tokenFile: string | undefined
-    /** From `JANGADA_CERT_FILE`. */
-    readonly certFile: string | undefined
     /** From `JANGADA_CONTEXT`. */
     readonly context?: string | undefined
   }
@@ -72,11 +70,7 @@ export interface CliEnvironment {
   /** Reads a page of `documentationFiles`, which is embedded in the binary. */
   readonly readDocumentation: (file: string) => Promise<string>
   /** Creates a file that only this user can read. Rejects with JGD_CONFLICT if the file already exists. */
-  readonly createFile: (path: string) => Promise<NewFile>
-  /** Creates a key and a certificate request for it. Both are PEM. */
-  readonly createKey: (
-    name: string,
-  ) => Promise<{ readonly privateKeyPem: string; readonly csrPem: string }>
+  readonly createFile: (path: string, text: string) => Promise<void>
   /** Rejects when the file cannot be read. */
   readonly openFile: (path: string) => Promise<CliFile>
   /**
@@ -162,11 +156,6 @@ export interface OfflineAccess {
 export interface RestoredCluster extends InitOutcome {
   readonly from: RestorePlan['report']
   readonly notRestored: RestorePlan['notRestored']
-}
-
-export interface NewFile {
-  readonly write: (text: string) => Promise<void>
-  readonly remove: () => Promise<void>
 }
 
 export interface CliFile {

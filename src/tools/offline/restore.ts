@@ -1,7 +1,7 @@
 /**
  * `jangada cluster snapshot restore` creates a new cluster that begins with a saved state. The new cluster has its
  * own id, CA and keys, so no machine mistakes it for the old cluster. The old cluster's machine
- * records, tokens, users and secrets are left out. Everything else is restored,
+ * records, tokens and secrets are left out. Everything else is restored,
  * such as units and settings. The labels of a machine apply again when a machine with the same id joins. Projects are
  * restored, but a snapshot does not contain their blobs (uploaded files and built images). Their units wait until
  * `jangada compose up` uploads the blobs again.

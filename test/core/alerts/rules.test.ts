@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import {
-  certificateExpiring,
+  credentialExpiring,
   certificateOrderFailing,
   hostCertificateExpiring,
   quorumAtRisk,
@@ -27,7 +27,7 @@ import { startReboot } from '../../../src/core/upgrade/reboot.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
-import type { UserRecord } from '../../../src/core/records/schemas/trust.ts'
+import type { TokenRecord } from '../../../src/core/records/schemas/trust.ts'
 import type { ServiceStatus } from '../../../src/core/records/schemas/service.ts'
 import { volumeFactsOf } from '../../../src/core/volumes/copies.ts'
 
@@ -38,7 +38,7 @@ const healthy: ClusterFacts = {
   commonWallMs: wallMs,
   machines: [],
   voters: [],
-  users: [],
+  tokens: [],
   hosts: [],
   subnets: [],
   addresses: [],
@@ -126,7 +126,7 @@ t.test('a machine that is off raises no alert', async (t) => {
   const conditions = [{ type: 'DiskPressure', status: true, reason: '', message: '', sinceMs: 1 }]
   const lost = machine({ status: 'lost', conditions, certificateExpiresMs: wallMs })
   const off = { ...lost, power: { state: 'off', cause: 'idle', sinceMs: 1 } } as const
-  for (const rule of [machineLost, diskFillingUp, certificateExpiring]) {
+  for (const rule of [machineLost, diskFillingUp, credentialExpiring]) {
     const counts = [lost, off].map((each) => problemsOf(rule, { machines: [each] }).length)
     t.same(counts, [1, 0], rule.name)
   }
@@ -160,25 +160,30 @@ t.test(
   },
 )
 
-t.test('a certificate is reported two weeks before it expires', async (t) => {
-  const user = (name: string, daysLeft: number, lifetimeDays: number): UserRecord => {
+t.test('a certificate or token is reported two weeks before it expires', async (t) => {
+  const token = (name: string | undefined, daysLeft: number, lifetimeDays: number): TokenRecord => {
     const expiresMs = wallMs + daysLeft * dayMs
-    return { name, expiresMs, createdMs: expiresMs - lifetimeDays * dayMs } as UserRecord
+    return { name, expiresMs, createdMs: expiresMs - lifetimeDays * dayMs } as TokenRecord
   }
   const facts = {
     machines: [13, 15].map((days) =>
       machine({ name: `n${days}`, certificateExpiresMs: wallMs + days * dayMs }),
     ),
-    users: [user('alice', 13, 365), user('bob', 15, 365), user('guest', 1, 2)],
+    tokens: [
+      token('alice', 13, 365),
+      token('bob', 15, 365),
+      token('guest', 1, 2),
+      token(undefined, 1, 365),
+    ],
   }
-  const [first, second, third] = problemsOf(certificateExpiring, facts)
+  const [first, second, third] = problemsOf(credentialExpiring, facts)
   t.equal(first?.summary, 'the certificate of n13 expires soon')
-  t.match(second?.description, 'jangada cluster user add alice --replace')
-  t.notMatch(second?.summary, 'alice', 'the summary is public, so it omits the user name')
-  t.equal(third, undefined, 'a short-lived certificate is meant to expire')
+  t.match(second?.description, 'jangada token rm alice')
+  t.notMatch(second?.summary, 'alice', 'the summary is public, so it omits the name')
+  t.equal(third, undefined, 'a short-lived or nameless token is meant to expire')
   const aYearAhead = { ...facts, wallMs: wallMs + 365 * dayMs }
   t.equal(
-    problemsOf(certificateExpiring, aYearAhead).length,
+    problemsOf(credentialExpiring, aYearAhead).length,
     2,
     'expiry is judged by the majority of clocks, even if the clock of the leader is a year ahead',
   )

@@ -250,7 +250,7 @@ t.test('a worker reports its events and volumes', (t) => {
     severity: 'info',
     message: '',
     machine: worker,
-    author: { kind: 'user', name: 'alice' },
+    author: { kind: 'token', name: 'alice' },
   })
   t.notOk(
     mayWrite(worker, transaction([keyspace.events.put(forged, 'k')]), localStore.store),

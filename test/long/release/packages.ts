@@ -121,12 +121,12 @@ async function deployWithClient(t: Test, rack: Rack): Promise<void> {
     ['install', '--global', '--offline', '--prefix', directory, client],
     options,
   )
-  await shellOn(rack, 'n1')('jangada cluster user add carol --scope admin')
+  await shellOn(rack, 'n1')('jangada token add carol --scope admin >carol.token')
   const laptop = shellOn(rack, 'n2')
   await laptop('systemctl stop docker.socket docker')
   const jangada = (words: string): Promise<string> =>
     laptop(`cd shop; HOME=/root ${process.execPath} --no-addons ../bin/jangada ${words}`)
-  await jangada('context add prod --endpoint https://10.77.0.1 --cert-file ../carol.pem')
+  await jangada('context add prod --endpoint https://10.77.0.1 --token-file ../carol.token')
   await jangada('context use prod')
   await jangada('compose up')
   t.match(await jangada('ps'), /shop.*web/)

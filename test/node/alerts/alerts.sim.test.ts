@@ -9,7 +9,7 @@ import {
   floatingAddresses,
   alertTimers,
   notifications,
-  users,
+  tokens,
 } from '../../../src/core/records/keyspace.ts'
 import type {
   AlertsResponse,
@@ -154,13 +154,10 @@ async function causeProblems(
   sick.stepWallClock(60_000)
   sick.overlay.routes = [parseSubnet('10.192.0.0/16')!]
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
-  await write(
-    cluster,
-    users.put(
-      { v: 1, name: 'alice', keyHash: 'a'.repeat(64), scope: 'read', ...lifetime },
-      'alice',
-    ),
-  )
+  await request(cluster, 'POST', '/v1/tokens', { name: 'alice', role: 'read' })
+  const all = await listRecords(cluster.leader!.store, tokens, 'local')
+  const alice = all.find(({ value }) => value.name === 'alice')!.value
+  await write(cluster, tokens.put({ ...alice, ...lifetime }, alice.id))
   // Let the clock skew be detected first, because it takes all three clocks to tell which one is wrong.
   await cluster.runFor(45_000)
   sick.engine.imageStore.isReadOnly = true
@@ -171,7 +168,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   for (const name of ['bad', 'homeless']) await destroyUnit(cluster, `${name}.service`)
   for (const name of ['full', 'broken', 'stuck']) await changeJob(cluster, name, decideRemove)
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
-  await request(cluster, 'DELETE', '/v1/users/alice')
+  await request(cluster, 'DELETE', '/v1/tokens/alice')
   await backUp(cluster)
   const settings = { 'system-image-max-age-days': '36500' }
   await request(cluster, 'PATCH', '/v1/settings', { settings })
@@ -192,9 +189,9 @@ const expectedProblems = (sick: SimulatedMachine, lost: SimulatedMachine): strin
   'JangadaAddressUnassigned: no machine can hold 10.9.0.50',
   'JangadaBackupFailed: a backup has failed',
   'JangadaBackupOverdue: a backup is overdue',
-  'JangadaCertificateExpiring: the certificate of a user expires soon',
   'JangadaCertificateOrderFailing: the orders of a certificate keep failing',
   `JangadaClockSkew: the clock of ${sick.name} is wrong`,
+  'JangadaCredentialExpiring: a token expires soon',
   `JangadaDiskFillingUp: a disk of ${sick.name} is filling up`,
   `JangadaEngineFailing: ${sick.name} cannot start containers`,
   `JangadaForeignDhcpServer: ${sick.name} sees a foreign DHCP server`,

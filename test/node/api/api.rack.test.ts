@@ -327,13 +327,11 @@ await t.test("fleet's API", async (t) => {
 
 await t.test('credentials', async (t) => {
   const permissions = { privileged: true, units: ['web*'], machines: { disk: ['ssd'] } }
-  const { id } = await api.call('createToken', { body: { role: 'deploy', ...permissions } })
+  const { id } = await api.call('createToken', {
+    body: { name: 'alice', role: 'deploy', ...permissions },
+  })
   await api.call('listTokens')
   await api.call('revokeToken', { path: [id] })
-  const csrPem = await crypto.createCsr(await crypto.generateKey(), 'alice')
-  await api.call('addUser', { body: { name: 'alice', scope: 'deploy', csrPem, ...permissions } })
-  await api.call('listUsers')
-  await api.call('deleteUser', { path: ['alice'] })
   await api.call('setSecret', { path: ['password'], body: { value: 'x', allowed: ['web*'] } })
   await api.call('listSecrets')
   await api.call('deleteSecret', { path: ['password'] })

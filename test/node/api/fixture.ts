@@ -23,7 +23,6 @@ import { AuditLog } from '../../../src/node/audit/audit-log.ts'
 import { createCluster, type InitOutcome } from '../../../src/node/enrol/init.ts'
 import { compareSecret } from '../../../src/node/secrets/secrets.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
-import { issueUserCertificate, type UserCertificateRequest } from '../../../src/node/enrol/users.ts'
 import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
 import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
@@ -194,7 +193,6 @@ export async function makeNode(
       throw new Error('this test enrols no machine')
     },
     renew: async (peer) => ({ certificatePem: `for ${peer.machineId}` }),
-    issueUserCertificate: (request) => issueForUser(store, init, request),
     resolveImage: async () => ({ digest: `sha256:${'1'.repeat(64)}`, architectures: [] }),
     secretMatches: (request) => compareSecretAsVoter(store, init, request),
     transferLeader: async () => undefined,
@@ -226,18 +224,6 @@ async function compareSecretAsVoter(
   const key = await crypto.importKey(init.files.privateKeyPem)
   const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
   return compareSecret({ store, clusterKeys }, request)
-}
-
-/** Issues the certificate as a voter does, with the CA's key. */
-async function issueForUser(
-  store: LocalStore,
-  { files, clusterId }: InitOutcome,
-  request: UserCertificateRequest,
-): Promise<string> {
-  const key = await crypto.importKey(files.privateKeyPem)
-  const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
-  const response = await issueUserCertificate({ clusterId, crypto, clock, clusterKeys }, request)
-  return response.certificatePem
 }
 
 function requestFunction(api: Api): Node['ask'] {

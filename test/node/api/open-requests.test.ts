@@ -7,7 +7,7 @@ import type { ApiClient } from '../../../src/node/api/route.ts'
 import { createToken, deleteToken } from '../../../src/node/enrol/tokens.ts'
 import { callApi } from '../../support/call-api.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
-import { crypto, ids, machine, makeNode, type Node, placement, unitFile } from './fixture.ts'
+import { ids, machine, makeNode, type Node, placement, unitFile } from './fixture.ts'
 
 /** Output that never ends, like that of `jangada logs --follow`. */
 async function* untilStopped(signal: AbortSignal): AsyncGenerator<Uint8Array> {
@@ -97,23 +97,6 @@ t.test('streams end when their token expires', async (t) => {
   const { end } = await follow(node, '/v1/kv/watch?prefix=a', { bearer })
   node.store.put(tokens.put({ ...record, expiresMs: 1 }, record.id))
   t.equal(await end, 'JGD_TOKEN_EXPIRED')
-})
-
-t.test('streams end when their user is removed or gets a new certificate', async (t) => {
-  const node = await startNode()
-  const add = async (name: string): Promise<Partial<ApiClient>> => {
-    const key = await crypto.generateKey()
-    const csrPem = await crypto.createCsr(key, name)
-    await node.ask('POST', '/v1/users', { name, scope: 'deploy', csrPem, replace: true })
-    return { user: { name, keyHash: key.keyHash } }
-  }
-  const clients = [await add('alice'), await add('bob')]
-  const opened = await Promise.all(
-    clients.map((client) => follow(node, '/v1/logs?unit=web.service&follow', client)),
-  )
-  await node.ask('DELETE', '/v1/users/alice')
-  await add('bob')
-  for (const { end } of opened) t.equal(await end, 'JGD_KEY_UNKNOWN')
 })
 
 t.test('a request does nothing if its token is revoked before the body is complete', async (t) => {

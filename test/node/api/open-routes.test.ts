@@ -36,7 +36,7 @@ t.test(
 )
 
 t.test('credentials, the CA, snapshots, backups and BMCs need the scope admin', async (t) => {
-  const subjects = ['/tokens', '/users', '/ca/', '/snapshot', '/backup', '/bmc', '/audit', '/admit']
+  const subjects = ['/tokens', '/ca/', '/snapshot', '/backup', '/bmc', '/audit', '/admit']
   for (const subject of subjects) {
     const found = routes.filter(({ url }) => url.includes(subject))
     t.same([...new Set(found.map(({ access }) => access))], ['admin'], subject)

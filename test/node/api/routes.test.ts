@@ -94,7 +94,7 @@ t.test('a machine certificate allows its own renewal, but no other request', asy
     t.equal((await node.ask('GET', path, undefined, as)).status, 403, path)
   }
   const refused = await node.ask('DELETE', '/v1/units/a.service', undefined, as)
-  t.match(refused.value.error, { code: 'JGD_FORBIDDEN', hint: /jangada cluster user add/ })
+  t.match(refused.value.error, { code: 'JGD_FORBIDDEN', hint: /jangada token add/ })
   const renew = (client: AskOptions): Promise<TestResponse> =>
     node.ask('POST', '/v1/renew', { csrPem: 'PEM', addresses: [] }, client)
   t.match((await renew(as)).value, { certificatePem: `for ${ids.n1}` })
@@ -102,8 +102,11 @@ t.test('a machine certificate allows its own renewal, but no other request', asy
     codeOf(await renew({ ...tls, machine: { ...peer, keyHash: 'f'.repeat(64) } })),
     'JGD_KEY_UNKNOWN',
   )
-  const user = { name: 'alice', keyHash }
-  t.equal(codeOf(await renew({ ...tls, user })), 'JGD_UNAUTHENTICATED', 'a user is not a machine')
+  t.equal(
+    codeOf(await renew({ ...tls, bearer: node.init.adminToken })),
+    'JGD_UNAUTHENTICATED',
+    'a user is not a machine',
+  )
   const foreign = {
     ...tls,
     certificateError: { code: 'JGD_WRONG_CLUSTER', message: 'no' } as const,

@@ -50,12 +50,18 @@ for (const at of [1, 3]) {
     await request(old, 'PATCH', '/v1/settings', { settings: { status: 'off', 'host-units': 'on' } })
     const userKeys = ['\0\x80', 'colour', '\xff'.repeat(maxKeyLength)]
     for (const key of userKeys) await write(old, putKey(key, 'blue'))
-    const newToken = (role: string) => request<{ id: string }>(old, 'POST', '/v1/tokens', { role })
-    const oldTokens = [await newToken('read'), await newToken('machine')]
+    const newToken = (role: string, more = {}) =>
+      request<{ id: string }>(old, 'POST', '/v1/tokens', { role, ...more })
+    const oldTokens = [
+      await newToken('read', { name: 'alice' }),
+      await newToken('admin', { name: 'bob' }),
+      await newToken('machine'),
+    ]
     await f.addTarget(old)
     await f.backUp(old)
 
     const cluster = await newCluster(old)
+    await request(cluster, 'POST', '/v1/tokens', { name: 'bob', role: 'read' })
     const wrong = await f.runTask(cluster, { kind: 'restore' }, { ...f.source, passphrase: 'no' })
     t.equal(wrong.error?.code, 'JGD_BACKUP_PASSPHRASE')
     if (at === 3) {
@@ -89,9 +95,9 @@ for (const at of [1, 3]) {
     const tokens = (await listRecords(store, keyspace.tokens, 'local')).map(({ value }) => value)
     const ofOld = tokens.filter(({ id }) => oldTokens.some((each) => each.id === id))
     t.same(
-      ofOld.map(({ scope }) => scope),
-      ['read'],
-      'API tokens come back, join tokens do not',
+      ofOld.map(({ name, scope }) => `${name} ${scope}`),
+      ['alice read'],
+      'API tokens come back unless their name is taken, and join tokens do not',
     )
 
     t.same((await f.statusOf(cluster)).targets, [], 'it does not write to the repository unasked')

@@ -1,19 +1,15 @@
 /** The HTTP client of the command line, with real servers. */
 import { execFile } from 'node:child_process'
 import { createServer } from 'node:http'
-import { createServer as createTlsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
-import { nodeCrypto } from '../../../src/platform/crypto/crypto.ts'
 import { openFile } from '../../../src/platform/files/file-tree.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
 import { nodePinnedHttps } from '../../../src/platform/http/pinned-https.ts'
-import { makeTestCluster } from '../crypto/test-identities.ts'
 
 t.test('an upload that cannot be read is not reported as an unreachable node', async (t) => {
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-http-'))
@@ -33,37 +29,6 @@ t.test('an upload that cannot be read is not reported as an unreachable node', a
     body: { kind: 'stream', chunks },
   })
   await t.rejects(upload, { code: 'JGD_USAGE', message: /^cannot read .*: EISDIR/ })
-})
-
-t.test('a user cannot pose as a node and receive the tokens of others', async (t) => {
-  const crypto = nodeCrypto()
-  const cluster = await makeTestCluster(crypto, 'c'.repeat(32))
-  const key = await crypto.generateKey()
-  const certificatePem = await crypto.issueUserCertificate(cluster.ca, {
-    clusterId: 'c'.repeat(32),
-    userName: 'mallory',
-    publicKeySpki: key.publicKeySpki,
-    notBeforeMs: Date.UTC(2026, 0, 1),
-    notAfterMs: Date.UTC(2046, 0, 1),
-  })
-  const node = await cluster.machine('1'.repeat(32))
-  const send = async (privateKeyPem: string, leafPem: string): Promise<string> => {
-    const cert = leafPem + cluster.ca.certificatePem
-    const server = createTlsServer({ key: privateKeyPem, cert }, (request, response) =>
-      response.end(request.headers.authorization),
-    )
-    t.teardown(() => server.close())
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-    const { port } = server.address() as AddressInfo
-    const pin = cluster.ca.key.keyHash
-    const client = openHttpClient({ kind: 'tls', host: '127.0.0.1', port, pin, bearer: 'secret' })
-    const { chunks } = await client.request({ method: 'GET', path: '/' })
-    let text = ''
-    for await (const chunk of chunks) text += fromUtf8(chunk)
-    return text
-  }
-  t.equal(await send(node.privateKeyPem, node.certificatePem), 'Bearer secret')
-  await t.rejects(send(key.privateKeyPem, certificatePem), { code: 'JGD_PIN_MISMATCH' })
 })
 
 t.test('a user who connects to the plain HTTP port learns where the API is', async (t) => {

@@ -102,22 +102,6 @@ t.test('a client without a certificate, or with an older TLS, is refused', async
   t.match(server.refusals, [{ code: 'JGD_WRONG_CLUSTER', remoteAddress: '127.0.0.1' }])
 })
 
-t.test('a user certificate is refused, even if its key is listed for a machine', async (t) => {
-  const server = await startListener(t, () => 'listed')
-  const key = await crypto.generateKey()
-  const cert = await crypto.issueUserCertificate(cluster.ca, {
-    clusterId: 'c'.repeat(32),
-    userName: 'alice',
-    publicKeySpki: key.publicKeySpki,
-    notBeforeMs: Date.UTC(2026, 0, 1),
-    notAfterMs: Date.UTC(2046, 0, 1),
-  })
-  const response = await firstResponse(server.port, { key: key.privateKeyPem, cert })
-  t.not(response, acceptedByte)
-  t.same(server.accepted, [])
-  t.match(server.refusals, [{ code: 'JGD_KEY_UNKNOWN', message: /certificate of a user/ }])
-})
-
 t.test('a client may not present the CA certificate, or one signed by a machine', async (t) => {
   const server = await startListener(t)
   const { key, certificatePem } = cluster.ca

@@ -15,7 +15,6 @@ import type {
   Crypto,
   KeyPair,
   ServerCertificate,
-  UserCertificateClaims,
 } from '../../../src/ports/crypto.ts'
 
 const sha256 = (bytes: Uint8Array): Uint8Array => new Uint8Array(hash('sha256', bytes, 'buffer'))
@@ -51,7 +50,6 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
       return { publicKeySpki: utf8(spki), keyHash: hashHex(spki) }
     },
     issueCertificate,
-    issueUserCertificate: issueCertificate,
     createSelfSignedCertificate,
     readCertificate: async (pem, caCertificatePem) =>
       readSimulatedCertificate(pem, caCertificatePem),
@@ -84,7 +82,7 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
 
 async function issueCertificate(
   ca: CertificateAuthority,
-  { publicKeySpki, ...claims }: CertificateClaims | UserCertificateClaims,
+  { publicKeySpki, ...claims }: CertificateClaims,
 ): Promise<string> {
   const spki = fromUtf8(publicKeySpki)
   return encodePem('CERTIFICATE', spkiOf(ca.key), { ca: false, spki, ...claims })
@@ -119,7 +117,7 @@ export function readSimulatedCertificate(
   const certificate = decodePem('CERTIFICATE', pem)
   const caSpki = decodePem('CERTIFICATE', caCertificatePem)?.spki
   if (certificate === undefined || typeof caSpki !== 'string') return undefined
-  if (certificate.ca === true || certificate.userName !== undefined) return undefined
+  if (certificate.ca === true) return undefined
   if (!isSignedBy(pem, caSpki) && !issuerSpkis(pem).includes(caSpki)) return undefined
   return factsIn(certificate)
 }
@@ -137,7 +135,7 @@ const factsIn = (certificate: Record<string, unknown>): CertificateFacts => ({
 /** Same as `readSimulatedCertificate`, but does not check the signature. */
 export function readUncheckedFacts(pem: string): CertificateFacts | undefined {
   const certificate = decodePem('CERTIFICATE', pem)
-  const isMachine = certificate?.ca === false && certificate.userName === undefined
+  const isMachine = certificate?.ca === false
   return isMachine ? factsIn(certificate) : undefined
 }
 

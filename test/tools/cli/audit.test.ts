@@ -17,7 +17,7 @@ t.test(
     t.match(out, /PUT \/v1\/kv\?key=a +ok/)
     t.equal(code, 0)
     t.notMatch((await jangada('cluster audit --unit web')).out, /kv/)
-    t.match(await jangada('cluster audit --token-id abc'), {
+    t.match(await jangada('cluster audit --caller abc'), {
       code: 0,
       out: '',
       err: /no entry matches/,

@@ -419,7 +419,7 @@ t.test('an unreachable local node results in a hint; a remote node needs a token
   t.match(unreachable, { code: 1, err: /JGD_UNREACHABLE\)\nnext: .*systemctl start jangada/ })
   t.match(await jangada('units --endpoint https://h:7381'), {
     code: 2,
-    err: /needs --cert-file, or an API token/,
+    err: /needs an API token/,
   })
   const token = node.init.adminToken
   t.match(targetOf('https://10.0.0.1', token, '/s', 7381), {

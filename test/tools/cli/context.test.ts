@@ -1,5 +1,5 @@
 /** An operator works with two real clusters over TLS. The operator's own machine runs a third cluster. */
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
@@ -10,7 +10,7 @@ import { openListener } from '../../../src/platform/http/server.ts'
 import type { NodeTarget } from '../../../src/ports/network/http-client.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { ids, machine, silentLog, unitFile } from '../../node/api/fixture.ts'
-import { makeTestCluster, simulateAgents } from './fixture.ts'
+import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
 /** A cluster whose second machine is named after the cluster, so that output shows which cluster answered. */
 async function remoteCluster(t: Test, name: string) {
@@ -41,7 +41,6 @@ async function setUp(t: Test) {
       endpoint: undefined,
       token: undefined,
       tokenFile: undefined,
-      certFile: undefined,
       ...variables,
     },
   })
@@ -192,15 +191,24 @@ t.test('only the owner can read a context, and no command prints its secret', as
   })
 })
 
-t.test('a context can hold the certificate of a user', async (t) => {
-  const { jangada, files, home, prod, whoAnswers } = await setUp(t)
-  const file = path.join(home, 'alice.pem')
-  await prod.jangada(`cluster user add alice --out ${file}`)
-  files.set('alice.pem', readFileSync(file, 'utf8'))
-  const added = await jangada(`context add alice --endpoint ${prod.endpoint} --cert-file alice.pem`)
-  t.match(added, { code: 0, err: /^$/ })
-  files.clear()
-  t.equal(await whoAnswers('--context alice'), 'prod')
+t.test('one command and the line that it prints give a colleague one project', async (t) => {
+  const { jangada, prod, whoAnswers } = await setUp(t)
+  const command = 'token add alice --scope deploy --project shop'
+  const { err } = await jangada(`${command} --context prod`, { isOutputTty: true })
+  const [, token = '', add = '', use = ''] =
+    /echo (\S+) \| jangada (.+) && jangada (.+)/.exec(err) ?? []
+  t.match(await jangada(add, { terminal: pipedTerminal(token) }), { code: 0 })
+  t.match(await jangada(use), { code: 0, out: /context is shop/ })
+  t.equal(await whoAnswers(), 'prod')
+  t.match(await jangada('ps'), { code: 0 })
+  t.match((await jangada('kv put a b')).err, /limited to .*shop/)
+  t.match((await prod.jangada('token ls')).out, /alice +deploy .* in (89|90)d/)
+  await prod.jangada('token rm alice')
+  t.match(await whoAnswers(), /JGD_TOKEN_INVALID/)
+  t.match((await prod.jangada('cluster audit --caller alice')).out, /token alice .*JGD_FORBIDDEN/)
+  const onMachine = await prod.jangada('token add bob', { isOutputTty: true })
+  t.match(onMachine.err, 'context add cluster --endpoint https://10.77.0.1 ')
+  t.match((await prod.jangada('token ls')).out, /bob +read /)
 })
 
 t.test('a refused change leaves the contexts as they are', async (t) => {
@@ -213,7 +221,7 @@ t.test('a refused change leaves the contexts as they are', async (t) => {
     [`add local ${valid}`, /cannot be the name/],
     [`add ../a ${valid}`, /cannot be the name/],
     ['add a --token-file prod.token', /the option endpoint is missing/],
-    [`add a --endpoint ${prod.endpoint} --no-check`, /needs --cert-file, or an API token/],
+    [`add a --endpoint ${prod.endpoint} --no-check`, /needs an API token/],
     [`add prod --replace --endpoint ${prod.endpoint} --token-file lab.token`, /JGD_PIN_MISMATCH/],
     ['use nope', /the context "nope" does not exist/],
     ['rm ../current-context', /does not exist/],

@@ -102,7 +102,7 @@ function follow({ jangada }: TestCluster, options: string, changes: Partial<CliE
 
 t.test('"events -f" resumes after a disconnect, even if the store was compacted', async (t) => {
   const cluster = await makeTestCluster(t)
-  const about = { unit: 'web.service', author: { kind: 'user', name: 'alice' } } as const
+  const about = { unit: 'web.service', author: { kind: 'token', name: 'alice' } } as const
   write(cluster, 'one', about)
   const command = follow(cluster, '--unit web')
   await command.waitFor('one')
@@ -120,7 +120,9 @@ t.test('"events -f" resumes after a disconnect, even if the store was compacted'
   await command.waitFor('five')
   t.same(
     (await command.end()).map((line) => line.replace(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ +/, '')),
-    ['one', 'two', 'three', 'four', 'five'].map((message) => `info     ${message} (by user alice)`),
+    ['one', 'two', 'three', 'four', 'five'].map(
+      (message) => `info     ${message} (by token alice)`,
+    ),
   )
 })
 

@@ -18,7 +18,6 @@ import type { Terminal } from '../../../src/ports/terminal.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import {
-  crypto,
   ids,
   machine,
   makeNode,
@@ -137,7 +136,6 @@ export const testEnvironment = (
     endpoint: undefined,
     token: undefined,
     tokenFile: undefined,
-    certFile: undefined,
   },
   readVariable: () => undefined,
   absolutePath: (file) => (file.startsWith('/') ? file : `/home/user/${file}`),
@@ -147,10 +145,6 @@ export const testEnvironment = (
   readBytes: async (name) => (files.has(name) ? utf8(files.get(name)!) : undefined),
   readDocumentation: async (file) => fromUtf8(embeddedAsset(file)),
   createFile: createPrivateFile,
-  createKey: async (name) => {
-    const key = await crypto.generateKey()
-    return { privateKeyPem: key.privateKeyPem, csrPem: await crypto.createCsr(key, name) }
-  },
   openFile: notAvailable,
   saveFiles,
   projectFiles: notAvailable,

@@ -83,7 +83,6 @@ const wholeLines: Readonly<Record<string, string>> = {
   'secret allow': 'secret allow key NAME',
   'secret set --units': 'secret set key --units NAME',
   'token add --units': 'token add --scope read --units NAME',
-  'cluster user add --units': 'cluster user add ana --scope read --units NAME',
   'compose exec': 'compose exec NAME true',
   'compose scale': 'compose scale NAME=3',
 }

@@ -16,7 +16,6 @@ const defaults = {
   endpoint: undefined,
   token: undefined,
   tokenFile: undefined,
-  certFile: undefined,
 }
 
 const root = path.join(import.meta.dirname, '..', '..', '..')

@@ -1,4 +1,4 @@
-/** The records of admissions, tokens, users, the CA and secrets. */
+/** The records of admissions, tokens, the CA and secrets. */
 import * as Type from 'typebox'
 import { previousCasMax } from '../../../base/previous-cas.ts'
 import { count, hexId, keyHash, labels, mac, text, timeMs, version } from '../fields.ts'
@@ -80,7 +80,7 @@ const apiScopes = [
   Type.Literal('admin'),
 ] as const
 
-/** The permissions of a token or a user, in addition to the scope. */
+/** The permissions of a token, in addition to the scope. */
 const permissionsFields = {
   /** With the scope `deploy`: units with privileged settings may be submitted. */
   privileged: Type.Optional(Type.Literal(true)),
@@ -105,6 +105,8 @@ const permissionsFields = {
 export const tokenSchema = Type.Object({
   v: version,
   id: text,
+  /** Who holds the token. Only API tokens have one, and it never changes. */
+  name: Type.Optional(text),
   /** SHA-256 of the secret, hex. */
   secretHash: keyHash,
   /** The hash of the CA key that is pinned in the token's text. */
@@ -122,20 +124,10 @@ export const tokenSchema = Type.Object({
 export type TokenRecord = Type.Static<typeof tokenSchema>
 
 /**
- * `/jangada/users/NAME`: a person or program with a certificate. The certificate is valid while this record
- * lists its key.
+ * `/jangada/token-names/latest`: the latest token that got a name. A transaction cannot compare a range of keys, so each
+ * one that adds a name compares and writes this record. That keeps the names unique.
  */
-export const userSchema = Type.Object({
-  v: version,
-  name: text,
-  /** SHA-256 of the SPKI of the user's key. */
-  keyHash,
-  scope: Type.Union([...apiScopes]),
-  ...permissionsFields,
-  createdMs: timeMs,
-  expiresMs: timeMs,
-})
-export type UserRecord = Type.Static<typeof userSchema>
+export const namedTokenSchema = Type.Object({ v: version, id: text })
 
 /** `/jangada/nonces/HASH`: a redeemed boot nonce, with the key that redeemed it. */
 export const nonceSchema = Type.Object({

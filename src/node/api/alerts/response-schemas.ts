@@ -30,7 +30,7 @@ export const silenceRowSchema = namedSchema(
     id: string(),
     matchers: map(string(), 'Some of `rule`, `machine` (its name), `project` and `unit`.'),
     reason: string(),
-    by: string('The author, such as `user alice`; `drain` for the silence of a drained machine.'),
+    by: string('The author, such as `token alice`; `drain` for the silence of a drained machine.'),
     createdMs: time('When the silence began.'),
     leftMs: integer('The time until it ends. The leader updates it about twice a minute.'),
   },

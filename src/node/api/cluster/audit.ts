@@ -23,7 +23,7 @@ const querySchema = Type.Object({
     Type.Integer({ minimum: 0, description: 'The latest time, in Unix milliseconds.' }),
   ),
   ...fieldsOf(auditQuerySchema, {
-    callerId: 'Only the requests of this token (its id) or user.',
+    callerId: 'Only the requests of the tokens with this name or id.',
     unit: 'Only the requests that changed this unit.',
   }),
   limit: Type.Integer({

@@ -1,5 +1,5 @@
 /**
- * When tokens and users were last seen. The times are not stored in records, because a read must not cause a write.
+ * When tokens were last seen. The times are not stored in records, because a read must not cause a write.
  * Instead, each machine keeps the times of the requests that it answered.
  */
 import { lastUsesCall } from '../../audit/messages.ts'
@@ -8,7 +8,7 @@ import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
 import type { ApiContext } from '../context.ts'
 
 export interface LastUses {
-  /** `id`: the id of a token, or the name of a user. Null if none of the responding machines has seen a use. */
+  /** `id`: the id of a token. Null if none of the responding machines has seen a use. */
   readonly lastUsedMs: (id: string) => number | null
   /** The names of the machines that did not answer. */
   readonly silentMachines: readonly string[]

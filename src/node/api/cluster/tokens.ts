@@ -1,6 +1,7 @@
 /** Tokens: creates them, lists them without their secrets, revokes them. */
 import * as Type from 'typebox'
 import type { TokenRecord } from '../../../core/records/schemas/trust.ts'
+import { whyNotTokenName } from '../../../core/trust/token-name.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { createToken, deleteToken, listTokens } from '../../enrol/tokens.ts'
 import {
@@ -18,9 +19,12 @@ import { type Route, route } from '../route.ts'
 import { readLastCredentialUses } from './last-uses.ts'
 import { tokenRevokedSchema } from '../operation-response-schemas.ts'
 
-const defaultLifetimeMs = 24 * 3_600_000
+const dayMs = 86_400_000
 
 const requestSchema = Type.Object({
+  name: Type.Optional(
+    Type.String({ description: 'Who holds the API token. No other token may have this name.' }),
+  ),
   role: Type.Enum(['machine', 'monitor', 'read', 'deploy', 'admin'], {
     description: 'The scope of the token.',
   }),
@@ -41,7 +45,10 @@ const requestSchema = Type.Object({
     }),
   ),
   ttlMs: Type.Optional(
-    Type.Integer({ minimum: 1, description: 'The lifetime of the token. The default is one day.' }),
+    Type.Integer({
+      minimum: 1,
+      description: 'The lifetime of the token. The default is one day, or 90 days with a name.',
+    }),
   ),
 })
 
@@ -49,6 +56,7 @@ async function createRequestedToken(context: ApiContext, body: Type.Static<typeo
   const { role, roleCeiling = 'worker', uses = 1, ttlMs, privileged, units, machines } = body
   const ca = await readCa(context.store)
   return createToken(context, ca.value.certificatePem, {
+    ...(body.name !== undefined && { name: body.name }),
     scope: role,
     ...(privileged === true && { privileged }),
     ...(body.hostUnits === true && { hostUnits: true }),
@@ -57,7 +65,7 @@ async function createRequestedToken(context: ApiContext, body: Type.Static<typeo
     ...(body.project !== undefined && { project: body.project }),
     roleCeiling,
     uses,
-    lifetimeMs: ttlMs ?? defaultLifetimeMs,
+    lifetimeMs: ttlMs ?? (body.name === undefined ? dayMs : 90 * dayMs),
   })
 }
 
@@ -99,11 +107,10 @@ export const tokenRoutes = (context: ApiContext): Route[] => [
       responses: { 200: tokenRevokedSchema },
     },
     handler: async ({ params: { id } }) => {
-      if (!/^[0-9a-f]{16}$/.test(id)) {
-        throw badRequest('a token id must have 16 hex digits', 'jangada token ls')
+      if (!/^[0-9a-f]{16}$/.test(id) && whyNotTokenName(id) !== undefined) {
+        throw badRequest('this is neither the name nor the id of a token', 'jangada token ls')
       }
-      await deleteToken(context, id)
-      return { id }
+      return { id: await deleteToken(context, id) }
     },
   }),
 ]
@@ -125,6 +132,7 @@ const tokenRow = (record: TokenRecord): Omit<TokenRow, 'lastUsedMs'> => {
   const { privileged, hostUnits, units, machines } = record
   return {
     id,
+    ...(record.name !== undefined && { name: record.name }),
     scope,
     roleCeiling,
     usesLeft,

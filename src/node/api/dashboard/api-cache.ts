@@ -160,7 +160,7 @@ function refusalOf(
 }
 
 /**
- * Calls the route's handler with the viewer's permissions. The request carries no token or certificate. So if the
+ * Calls the route's handler with the viewer's permissions. The request carries no token. So if the
  * handler authenticates the client again to check for a higher scope, that check fails.
  */
 async function call(

@@ -6,6 +6,7 @@
  * the page that asked for them. This way the browser also sends them to the API.
  */
 import * as Type from 'typebox'
+import { nameOrId } from '../../../core/trust/token-name.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
@@ -57,7 +58,7 @@ export function dashboardRoutes(context: ApiContext, apiRoutes: readonly Route[]
         const renderer = await loadRenderer()
         const query = knownFields(given)
         return dashboard.render({ name, query, caller, address }, (view) => {
-          const viewer = 'permissions' in caller ? caller.id : null
+          const viewer = 'permissions' in caller ? nameOrId(caller) : null
           const screen = { name, query, view, viewer, nowMs: context.clock.wallMs() }
           const html = renderer.renderDocument(screen)
           const status = view.page.kind === 'notice' ? view.page.status : 200

@@ -54,7 +54,7 @@ export interface Screen {
   readonly name: PageName
   readonly query: PageQuery
   readonly view: View
-  /** The user's name or the token's id; null on the public port. */
+  /** The token's name or id; null on the public port. */
   readonly viewer: string | null
   readonly nowMs: number
 }

@@ -1,6 +1,6 @@
 /**
  * Decides who may use the etcd-compatible APIs. With the setting `etcd=local`, every client that reaches the port is
- * allowed. With `etcd=tls`, a client has the permissions of its token or certificate, as on `/v1/kv`.
+ * allowed. With `etcd=tls`, a client has the permissions of its token, as on `/v1/kv`.
  */
 import type { ApiScope } from '../../../core/trust/token-check.ts'
 import { checkedAccess } from '../api.ts'
@@ -85,7 +85,7 @@ const requestOf = ({ client, method, url }: EtcdAction): Omit<AuditedRequest, 'c
 })
 
 const apiClientOf = (
-  { address, bearer, user }: EtcdClient,
+  { address, bearer }: EtcdClient,
   disconnectSignal = neverAborted,
 ): ApiClient => ({
   // Never `socket`, because clients of that listener are treated as root.
@@ -94,5 +94,4 @@ const apiClientOf = (
   localAddress: '',
   disconnectSignal,
   ...(bearer !== undefined && { bearer }),
-  ...(user !== undefined && { user }),
 })

@@ -15,10 +15,7 @@ export type EtcdContext = Pick<
 >
 
 /** The client that sent a request. Its credentials are not verified yet. */
-export interface EtcdClient extends Pick<
-  ApiClient,
-  'address' | 'bearer' | 'user' | 'markAuthenticated'
-> {
+export interface EtcdClient extends Pick<ApiClient, 'address' | 'bearer' | 'markAuthenticated'> {
   /** The mode of the listener that accepted the connection. */
   readonly mode: EtcdMode
   /** The machine that the client has connected to. For a forwarded request, this is the forwarding worker. */

@@ -319,7 +319,6 @@ async function* answerGrpc(
   }
 }
 
-/** A worker cannot prove that a user has connected with a certificate, so it forwards only the token. */
 const sentClient = ({
   mode,
   address,

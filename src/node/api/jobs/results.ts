@@ -108,7 +108,7 @@ async function readInterruptions(context: ApiContext, job: string) {
   return all.map(({ value: { v: _version, ...interruption } }) => interruption)
 }
 
-/** The total memory limit for a node's result downloads. One token or user may use half of it. */
+/** The total memory limit for a node's result downloads. One token may use half of it. */
 const readersBytesMax = 256 * 2 ** 20
 
 /** Bounds the memory of the responses in progress. A client that stops reading keeps its share reserved. */
@@ -137,7 +137,7 @@ class ReadersMemory {
 }
 
 interface Reader {
-  /** The token or user. Empty for root. */
+  /** The token. Empty for root. */
   readonly callerId: string
   readonly found: FoundJob
   readonly query: ResultsQuery

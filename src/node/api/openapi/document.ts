@@ -53,10 +53,6 @@ const securitySchemes = {
     scheme: 'bearer',
     description: 'An API token: `jangada token add --scope SCOPE`.',
   },
-  userCertificate: {
-    type: 'mutualTLS',
-    description: 'The certificate of a user: `jangada cluster user add NAME --scope SCOPE`.',
-  },
   machineCertificate: {
     type: 'mutualTLS',
     description: 'The certificate that a machine got when it joined.',
@@ -73,8 +69,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   jobs: 'The name of the job.',
   schedules: 'The name of the schedule.',
   blobs: 'The SHA-256 of the blob, in lower-case hex.',
-  tokens: 'The id of the token.',
-  users: 'The name of the user.',
+  tokens: 'The name or the id of the token.',
   images: 'The name of the system image.',
   leases: 'For a store lease, its id. For a DHCP lease, its MAC address or IP address.',
   addresses: 'The IPv4 address.',
@@ -159,7 +154,7 @@ function tagOf(url: string): string {
 function securityOf({ access }: Route): Operation['security'] {
   if (access === 'open') return []
   if (access === 'machine') return [{ machineCertificate: [] }]
-  return [{ token: [access] }, { userCertificate: [access] }]
+  return [{ token: [access] }]
 }
 
 function describeAccess({ access, allowsLimitedTokens, listeners }: Route): string {

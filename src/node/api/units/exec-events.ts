@@ -4,6 +4,7 @@
  */
 import { setNewest } from '../../../base/collections/set-newest.ts'
 import { describeError } from '../../../base/errors.ts'
+import { nameOrId } from '../../../core/trust/token-name.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { ApiContext } from '../context.ts'
@@ -64,10 +65,9 @@ export class ExecEvents {
     }
   }
 
-  /** A token is described by its id, because tokens have no names. `jangada token ls` shows the scope for each id. */
   #describeCaller(caller: Caller, { address }: ApiClient): string {
-    return caller.kind === 'token' || caller.kind === 'user'
-      ? `${caller.kind} ${caller.id} from ${address}`
+    return caller.kind === 'token'
+      ? `token ${nameOrId(caller)} from ${address}`
       : `root on ${this.#context.machineName}`
   }
 

@@ -97,7 +97,7 @@ function pack(records: readonly LogRecord[]): SentLogRecord[] {
 }
 
 export function logRoutes(context: ApiContext): Route[] {
-  /** The open requests, by the id of their token or user. Root has the empty id. */
+  /** The open requests, by the id of their token. Root has the empty id. */
   const open = new Set<{ readonly id: string }>()
   const requireBelowRequestLimits = (id: string): void => {
     const own = open

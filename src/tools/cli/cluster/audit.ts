@@ -20,8 +20,9 @@ const pollMs = 1000
  */
 const overlapMs = 60_000
 
-function callerText({ caller, id }: AuditRow, full: boolean): string {
+function callerText({ caller, id, name }: AuditRow, full: boolean): string {
   if (id === undefined) return caller
+  if (name !== undefined) return full ? `${caller} ${name} (${id})` : `${caller} ${name}`
   // An anonymous caller with an id is a joining machine, and the id identifies its join token.
   if (caller === 'anonymous') return `join token ${id}`
   return `${caller} ${caller === 'machine' ? idText(id, full) : id}`
@@ -65,11 +66,7 @@ export const audit = defineCommand({
         ...tableOptions,
         since: text('Oldest entry: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
         until: text('Newest entry, in the same form'),
-        'token-id': text('Only requests made with this token ID; see "jangada token ls"'),
-        user: {
-          ...text('Only requests of this user; see "jangada cluster user ls"'),
-          conflicts: 'token-id',
-        },
+        caller: text('Only requests of the tokens with this name or id'),
         unit: text('Only requests about this unit'),
         lines: {
           alias: 'n',
@@ -94,7 +91,7 @@ export const audit = defineCommand({
     const query = {
       since: timeOf('--since', args.since, nowMs),
       until: timeOf('--until', args.until, nowMs),
-      callerId: args['token-id'] ?? args.user,
+      callerId: args.caller,
       unit:
         args.unit === undefined
           ? undefined

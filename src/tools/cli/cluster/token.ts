@@ -1,8 +1,11 @@
 import type { InferredOptionTypes } from 'yargs'
 import { caLifetime } from '../../../core/trust/certificate.ts'
 import { permissionsText } from '../../../core/trust/token-limits.ts'
-import type { TokenRow, UserRow } from '../../../node/api/response-schemas.ts'
+import { nameOrId } from '../../../core/trust/token-name.ts'
+import type { TokenRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
+import { chooseNode, type ConnectionArguments } from '../connection.ts'
+import { isContextName, localContext } from '../contexts/saved-contexts.ts'
 import { agoText, durationText } from '../format.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, repeatableText, wholeNumber, words } from '../options.ts'
@@ -14,8 +17,8 @@ import { permittedUnits } from '../units/unit-names.ts'
 const scopes = ['machine', 'monitor', 'read', 'deploy', 'admin'] as const
 const highestRoles = ['worker', 'voter'] as const
 
-/** The options that set the permissions of a token or user, apart from `--scope`. */
-export const permissionsOptions = {
+/** The options that set the permissions of a token, apart from `--scope`. */
+const permissionsOptions = {
   privileged: {
     type: 'boolean',
     describe: 'With --scope deploy: units may have host mounts, devices and other host access',
@@ -33,7 +36,7 @@ export const permissionsOptions = {
 } as const
 
 /** The options as the API expects them. */
-export const requestedPermissions = async (
+const requestedPermissions = async (
   node: NodeClient,
   {
     privileged,
@@ -49,18 +52,20 @@ export const requestedPermissions = async (
 })
 
 const add = defineCommand({
-  command: 'add',
+  command: 'add [name]',
   describe: 'Create a token and print it',
   builder: (yargs) =>
     yargs
+      .positional('name', {
+        type: 'string',
+        describe:
+          'Who gets the API token, such as alice or shop-ci; events, revisions and the audit log show it',
+      })
       .options({
-        scope: {
-          default: 'machine' as const,
-          ...choice(
-            'What the token is for: machine (default) to join machines; monitor, read, deploy or admin for the API',
-            scopes,
-          ),
-        },
+        scope: choice(
+          'What the token is for: machine (default) to join machines; monitor, read (default with a name), deploy or admin for the API',
+          scopes,
+        ),
         voter: { type: 'boolean', describe: 'The machines may become voters' },
         ceiling: choice('Highest role of the machines: worker (default) or voter', highestRoles),
         uses: { default: 1, ...wholeNumber('Number of machines that may join (default 1)') },
@@ -70,23 +75,24 @@ const add = defineCommand({
           requiresArg: true,
           describe: 'Limit the access to this Compose project',
         },
-        ttl: { default: '24h', ...duration('Lifetime, such as 30m, 12h or 7d (default 24h)') },
+        ttl: duration('Lifetime, such as 30m, 12h or 7d (default 24h, or 90d with a name)'),
       })
       .example([
         ['$0 token add --voter --uses 2', ''],
-        ['$0 token add --scope monitor --ttl 30d', ''],
-        ["$0 token add --scope deploy --units 'web-*'", ''],
-        ['$0 token add --scope deploy --project shop', ''],
+        ['$0 token add grafana --scope monitor --ttl 30d', ''],
+        ["$0 token add web-ci --scope deploy --units 'web-*'", ''],
+        ['$0 token add alice --scope deploy --project shop', ''],
       ])
       .epilogue(
         'A "monitor" token can read states. A "read" token can also read unit files, output and keys. A "deploy" token can also ' +
           'change units, and an "admin" token can do everything. The token is not shown again: the cluster stores only its hash.',
       ),
   handler: async (args) => {
-    const { environment, scope, voter, ceiling, uses, ttl: ttlMs, json } = args
+    const { environment, name, voter, ceiling, uses, ttl: ttlMs, json } = args
+    const scope = args.scope ?? (name === undefined ? 'machine' : 'read')
     const isForMachines = scope === 'machine'
     if (!isForMachines && (voter || ceiling !== undefined)) {
-      throw usageError('--voter and --ceiling work only with --scope machine')
+      throw usageError('--voter and --ceiling work only with --scope machine, and without a name')
     }
     const node = openNode(args)
     const token = await node.createToken({
@@ -96,7 +102,8 @@ const add = defineCommand({
       role: scope,
       roleCeiling: voter ? 'voter' : (ceiling ?? 'worker'),
       uses,
-      ttlMs,
+      ...(name !== undefined && { name }),
+      ...(ttlMs !== undefined && { ttlMs }),
     })
     if (json) {
       printJson(environment, token)
@@ -105,15 +112,38 @@ const add = defineCommand({
     environment.printLines(`${token.token}\n`)
     // A script reads only the token on standard output. A user at a terminal also sees the next step.
     if (!environment.isOutputTty) return
-    if (!isForMachines) return environment.stderr(apiHint)
-    const [{ machineId }, { machines }] = await Promise.all([node.getNode(), node.listMachines()])
-    const address = machines.find(({ id }) => id === machineId)?.address ?? 'ADDRESS'
+    if (!isForMachines) {
+      return environment.stderr([
+        'next, on the computer that gets the access:',
+        `  ${await contextLine(args, node, token.token)}`,
+      ])
+    }
     environment.stderr([
       `next, on ${uses === 1 ? 'the' : 'each'} new machine:`,
-      `  ${joinLine(environment, address, token.token)}`,
+      `  ${joinLine(environment, await addressOf(node), token.token)}`,
     ])
   },
 })
+
+async function addressOf(node: NodeClient): Promise<string> {
+  const [{ machineId }, { machines }] = await Promise.all([node.getNode(), node.listMachines()])
+  return machines.find(({ id }) => id === machineId)?.address ?? 'ADDRESS'
+}
+
+/** The line that saves a token as the current context. `echo` is built into the shell, so `ps` does not show the token. */
+async function contextLine(
+  args: ConnectionArguments & { readonly project?: string | undefined },
+  node: NodeClient,
+  text: string,
+): Promise<string> {
+  const chosen = await chooseNode(args)
+  let { endpoint } = chosen
+  if (endpoint === undefined || endpoint.startsWith('unix://'))
+    endpoint = `https://${await addressOf(node)}`
+  const wanted = args.project ?? chosen.context ?? ''
+  const context = isContextName(wanted) && wanted !== localContext.name ? wanted : 'cluster'
+  return `echo ${text} | jangada context add ${context} --endpoint ${endpoint} --token-file - && jangada context use ${context}`
+}
 
 /** Groups the values by label. Giving both `disk=ssd` and `disk=nvme` allows either value, as in `MachineMetadata=`. */
 function valuesByLabel(labels: readonly string[]): Readonly<Record<string, readonly string[]>> {
@@ -126,11 +156,19 @@ function valuesByLabel(labels: readonly string[]): Readonly<Record<string, reado
   return Object.fromEntries(values)
 }
 
-const apiHint =
-  'next: save it in a file that only you can read; then jangada COMMAND --endpoint https://ADDRESS:7381 --token-file FILE\n'
-
-/** The columns that the tables of tokens and of users share. */
-export const credentialColumns = (nowMs: number): readonly Column<TokenRow | UserRow>[] => [
+const columns = (nowMs: number): readonly Column<TokenRow>[] => [
+  { name: 'id', cell: ({ id }) => id },
+  { name: 'name', cell: ({ name = '' }) => name },
+  { name: 'scope', cell: ({ scope }) => scope },
+  { name: 'ceiling', cell: ({ scope, roleCeiling }) => (scope === 'machine' ? roleCeiling : '') },
+  {
+    name: 'uses',
+    cell: ({ scope, usesLeft }) => {
+      if (scope !== 'machine') return ''
+      if (usesLeft === 0) return 'used up'
+      return String(usesLeft)
+    },
+  },
   { name: 'created', cell: ({ createdMs }) => agoText(createdMs, nowMs) },
   {
     name: 'used',
@@ -144,21 +182,6 @@ export const credentialColumns = (nowMs: number): readonly Column<TokenRow | Use
     },
   },
   { name: 'permissions', cell: permissionsText },
-]
-
-const columns = (nowMs: number): readonly Column<TokenRow>[] => [
-  { name: 'id', cell: ({ id }) => id },
-  { name: 'scope', cell: ({ scope }) => scope },
-  { name: 'ceiling', cell: ({ scope, roleCeiling }) => (scope === 'machine' ? roleCeiling : '') },
-  {
-    name: 'uses',
-    cell: ({ scope, usesLeft }) => {
-      if (scope !== 'machine') return ''
-      if (usesLeft === 0) return 'used up'
-      return String(usesLeft)
-    },
-  },
-  ...credentialColumns(nowMs),
 ]
 
 const ls = defineCommand({
@@ -175,16 +198,16 @@ const ls = defineCommand({
     printTable(args, columns(environment.wallMs()), response.tokens)
     const oldCaTokens = response.tokens.filter(({ hasOldCaPin }) => hasOldCaPin)
     if (oldCaTokens.length > 0) {
-      const ids = oldCaTokens.map(({ id }) => id).join(', ')
+      const names = oldCaTokens.map(nameOrId).join(', ')
       environment.stderr([
-        `created before the CA was rotated: ${ids}; replace these tokens if the key of the old CA was stolen`,
+        `created before the CA was rotated: ${names}; replace these tokens if the key of the old CA was stolen`,
       ])
     }
     warnAboutSilentMachines(environment, response.silentMachines)
   },
 })
 
-export function warnAboutSilentMachines(
+function warnAboutSilentMachines(
   { stderr }: Pick<CommandEnvironment, 'stderr'>,
   machines: readonly string[],
 ): void {
@@ -193,20 +216,20 @@ export function warnAboutSilentMachines(
 }
 
 const rm = defineCommand({
-  command: 'rm <ids..>',
+  command: 'rm <names..>',
   describe: 'Revoke tokens',
   builder: (yargs) =>
     yargs
-      .positional('ids', words('Ids of tokens, as listed by "jangada token ls"'))
+      .positional('names', words('Names or ids of tokens, as listed by "jangada token ls"'))
       .epilogue('Machines that joined with a revoked token stay in the cluster.'),
   handler: async (args) => {
-    const { environment, ids, json } = args
+    const { environment, names, json } = args
     const node = openNode(args)
-    for (const id of ids) {
-      await node.revokeToken(id)
-      if (!json) environment.printLines(`Token ${id} revoked\n`)
+    for (const name of names) {
+      await node.revokeToken(name)
+      if (!json) environment.printLines(`Token ${name} revoked\n`)
     }
-    if (json) printJson(environment, { removed: ids })
+    if (json) printJson(environment, { removed: names })
   },
 })
 

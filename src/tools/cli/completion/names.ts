@@ -34,7 +34,6 @@ export async function readNames(
     context: last('context'),
     endpoint: last('endpoint'),
     'token-file': last('token-file'),
-    'cert-file': last('cert-file'),
     file: values.get('file')?.slice(),
     'env-file': values.get('env-file')?.slice(),
     'project-name': last('project-name'),

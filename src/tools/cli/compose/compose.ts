@@ -45,7 +45,7 @@ export const compose: CommandModule = {
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuwvl]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|name|env|user|workdir|label|cap-add|cap-drop|entrypoint|publish|pull|upload|volume|ansi|progress))$/
+  /^(?:-[fpeuwvl]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|index|machine|name|env|user|workdir|label|cap-add|cap-drop|entrypoint|publish|pull|upload|volume|ansi|progress))$/
 
 /** The index of the next word that is neither an option nor an option's value. The search starts at `from`. */
 function nextWord(argv: readonly string[], from: number): number {

@@ -11,7 +11,6 @@ import { type Column, formatColumns, printJson, printResult, printList } from '.
 import {
   type Context,
   contextNames,
-  type Credentials,
   currentContextName,
   isContextName,
   localContext,
@@ -46,11 +45,11 @@ const add = defineCommand({
         replace: { type: 'boolean', describe: 'Replace an existing context with this name' },
       })
       .example([
-        ['$0 context add prod --endpoint https://10.0.0.1 --cert-file alice.pem', ''],
+        ['$0 context add prod --endpoint https://10.0.0.1 --token-file alice.token', ''],
         ['$0 context add lab --endpoint https://10.9.0.1 --token-file -', ''],
       ])
       .epilogue(
-        'The context keeps a copy of the token or certificate, in a file that only you can read. The current ' +
+        'The context keeps a copy of the token, in a file that only you can read. The current ' +
           'context does not change.',
       ),
   handler: async (args) => {
@@ -124,7 +123,6 @@ const use = defineCommand({
       JANGADA_ENDPOINT: defaults.endpoint,
       JANGADA_TOKEN: defaults.token,
       JANGADA_TOKEN_FILE: defaults.tokenFile,
-      JANGADA_CERT_FILE: defaults.certFile,
     }).flatMap(([variable, value]) => (value === undefined ? [] : [variable]))
     environment.stderr(
       overriding.map((variable) => `warning: $${variable} is set, and overrides the context`),
@@ -208,9 +206,7 @@ const rm = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('name', namePositional)
-      .epilogue(
-        'The cluster still accepts the credentials. "jangada token rm" and "jangada cluster user rm" revoke them.',
-      ),
+      .epilogue('The cluster still accepts the credentials. "jangada token rm" revokes them.'),
   handler: async (args) => {
     const { name } = args
     const { configFiles } = args.environment
@@ -231,22 +227,19 @@ interface PublicFields {
   readonly endpoint: string
   /** The addresses that the context has learned. */
   readonly addresses: readonly string[]
-  /** `certificate`, or `token` with the id that `jangada token ls` shows. */
+  /** `token` with the id that `jangada token ls` shows. */
   readonly credentials: string | null
 }
 
 const publicFields = async (
   { defaults, configFiles }: CommandEnvironment,
-  { name, endpoint, credentials }: Omit<Context, 'name'> & { readonly name: string | undefined },
+  { name, endpoint, token }: Omit<Context, 'name'> & { readonly name: string | undefined },
 ): Promise<PublicFields> => ({
   endpoint: endpoint ?? `unix://${defaults.socketPath}`,
   addresses:
     name === undefined ? [] : (await readAddresses(configFiles, { name, endpoint })).addresses,
-  credentials: credentials === undefined ? null : credentialsText(credentials),
+  credentials: token === undefined ? null : `token ${parseToken(token)?.id ?? '(not valid)'}`,
 })
-
-const credentialsText = ({ kind, text }: Credentials): string =>
-  kind === 'token' ? `token ${parseToken(text)?.id ?? '(not valid)'}` : kind
 
 export const context = defineGroup('context', 'Save cluster connections, and switch between them', [
   add,

@@ -9,21 +9,15 @@ import type { ConfigFiles } from '../../../ports/files/config-files.ts'
 import type { KnownAddresses } from '../../../ports/network/http-client.ts'
 import { usageError } from '../command.ts'
 
-export interface Credentials {
-  /** An API token, or the text of a file from `jangada cluster user add`. */
-  readonly kind: 'token' | 'certificate'
-  readonly text: string
-}
-
 export interface Context {
   readonly name: string
   /** Undefined for the socket of this machine's node. */
   readonly endpoint: string | undefined
-  readonly credentials: Credentials | undefined
+  readonly token: string | undefined
 }
 
 /** This context always exists, and has no file. */
-export const localContext: Context = { name: 'local', endpoint: undefined, credentials: undefined }
+export const localContext: Context = { name: 'local', endpoint: undefined, token: undefined }
 
 const folder = 'contexts'
 const currentFile = 'current-context'
@@ -62,23 +56,16 @@ export async function readContext(files: ConfigFiles, name: string): Promise<Con
 /** Returns undefined for an invalid file. Discards the error of `JSON.parse`, because it could quote the token. */
 function parseContextFile(text: string): Omit<Context, 'name'> | undefined {
   try {
-    const { v, endpoint, token, certificate } = JSON.parse(text) as Record<string, unknown>
+    const { v, endpoint, token } = JSON.parse(text) as Record<string, unknown>
     if (v !== 1 || typeof endpoint !== 'string') return undefined
-    if (typeof token === 'string') return { endpoint, credentials: { kind: 'token', text: token } }
-    if (typeof certificate === 'string') {
-      return { endpoint, credentials: { kind: 'certificate', text: certificate } }
-    }
-    return (token ?? certificate) === undefined ? { endpoint, credentials: undefined } : undefined
+    return token === undefined || typeof token === 'string' ? { endpoint, token } : undefined
   } catch {
     return undefined
   }
 }
 
-export function saveContext(
-  files: ConfigFiles,
-  { name, endpoint, credentials }: Context,
-): Promise<void> {
-  const saved = { v: 1, endpoint, ...(credentials && { [credentials.kind]: credentials.text }) }
+export function saveContext(files: ConfigFiles, { name, endpoint, token }: Context): Promise<void> {
+  const saved = { v: 1, endpoint, token }
   return files.write(fileOf(name), `${JSON.stringify(saved, undefined, 2)}\n`)
 }
 

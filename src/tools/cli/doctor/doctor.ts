@@ -48,7 +48,7 @@ export const doctor = defineCommand({
     if (hasError(response.findings)) setExitCode(1)
     if (bundlePath === undefined) return
     const bundle = await collectBundle(args, response, isLocal)
-    await (await environment.createFile(bundlePath)).write(`${JSON.stringify(bundle, null, 1)}\n`)
+    await environment.createFile(bundlePath, `${JSON.stringify(bundle, null, 1)}\n`)
     if (!json) environment.printLines([`saved ${bundlePath}; read it before you pass it on`])
   },
 })

@@ -128,30 +128,6 @@ export interface AddSilenceRequest {
   reason: string
 }
 
-export interface AddUserRequest {
-  name: string
-  scope?: 'monitor' | 'read' | 'deploy' | 'admin'
-  privileged?: boolean
-  hostUnits?: boolean
-  /**
-   * Patterns of unit names. If set, access is limited to matching units.
-   * @maxItems 64
-   * @minItems 1
-   */
-  units?: readonly string[]
-  /** The allowed values of each label. If set, access is limited to matching machines. */
-  machines?: Record<string, readonly string[]>
-  /**
-   * The lifetime of the certificate. The default is 90 days.
-   * @min 1
-   */
-  ttlMs?: number
-  /** A certificate request (PKCS#10), as PEM. */
-  csrPem: string
-  /** Replace an existing user with this name, which revokes the old certificate. */
-  replace?: boolean
-}
-
 /** What a backup to the target will do. */
 export interface AddedBackupTarget {
   /** A repository to which the cluster writes. */
@@ -260,12 +236,17 @@ export interface AuditRow {
   /** When the request ended. In Unix milliseconds. */
   atMs: number
   /** `root`: the request came over the machine's Unix socket. `anonymous`: it was not authenticated. */
-  caller: 'root' | 'token' | 'user' | 'machine' | 'anonymous'
+  caller: 'root' | 'token' | 'machine' | 'anonymous'
   /**
-   * The id of the token or machine, or the name of the user.
+   * The id of the token or machine.
    * @maxLength 64
    */
   id?: string
+  /**
+   * The name of the token.
+   * @maxLength 64
+   */
+  name?: string
   /**
    * The client's address; empty for the Unix socket.
    * @maxLength 64
@@ -1083,6 +1064,8 @@ export interface ConnectToMachineRequest {
 }
 
 export interface CreateTokenRequest {
+  /** Who holds the API token. No other token may have this name. */
+  name?: string
   /** The scope of the token. */
   role: 'machine' | 'monitor' | 'read' | 'deploy' | 'admin'
   privileged?: boolean
@@ -1105,7 +1088,7 @@ export interface CreateTokenRequest {
    */
   uses?: number
   /**
-   * The lifetime of the token. The default is one day.
+   * The lifetime of the token. The default is one day, or 90 days with a name.
    * @min 1
    */
   ttlMs?: number
@@ -1494,7 +1477,7 @@ export interface HistoryRow {
   createdMs: number
   /** Who added it. */
   author?: {
-    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
+    kind: 'token' | 'root' | 'leader' | 'node'
     /** @maxLength 1024 */
     name: string
   }
@@ -3259,8 +3242,8 @@ export interface PublicEvent {
   unit: string
   /** The author of the event; null if it is not known. */
   author: {
-    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
-    /** The user's name, the token's id, or the machine's name. Callers with the scope `monitor` get an empty string for users and tokens. */
+    kind: 'token' | 'root' | 'leader' | 'node'
+    /** The token's name or id, or the machine's name. Callers with the scope `monitor` get an empty string for tokens. */
     name: string
   } | null
 }
@@ -4305,7 +4288,7 @@ export interface SilenceRow {
   /** Some of `rule`, `machine` (its name), `project` and `unit`. */
   matchers: Record<string, string>
   reason: string
-  /** The author, such as `user alice`; `drain` for the silence of a drained machine. */
+  /** The author, such as `token alice`; `drain` for the silence of a drained machine. */
   by: string
   /** When the silence began. In Unix milliseconds. */
   createdMs: number
@@ -4635,6 +4618,11 @@ export interface TokenRow {
    * @maxLength 1024
    */
   id: string
+  /**
+   * Who holds the token.
+   * @maxLength 1024
+   */
+  name?: string
   /** `machine`: a join token. */
   scope: 'machine' | 'monitor' | 'read' | 'deploy' | 'admin'
   /** For a join token: the highest role of the machines that join with it. */
@@ -4786,7 +4774,7 @@ export interface UnitRevision {
   createdMs: number
   /** Who added it. */
   author?: {
-    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
+    kind: 'token' | 'root' | 'leader' | 'node'
     /** @maxLength 1024 */
     name: string
   }
@@ -5095,57 +5083,6 @@ export interface UsageTarget {
   value: number
   /** `percent`: a percentage of the unit's reservation. `absolute`: CPU cores or bytes. */
   unit: 'percent' | 'absolute'
-}
-
-/** A new user. */
-export interface UserCreated {
-  /**
-   * The name of the user.
-   * @maxLength 1024
-   */
-  name: string
-  /** When it expires. In Unix milliseconds. */
-  expiresMs: number
-  /** The certificate of the user. */
-  certificatePem: string
-  /** The CA that signs the certificates of the nodes. */
-  caCertificatePem: string
-}
-
-/** A person or program with a certificate. */
-export interface UserRow {
-  /**
-   * The name of the user.
-   * @maxLength 1024
-   */
-  name: string
-  /** The scope. */
-  scope: 'monitor' | 'read' | 'deploy' | 'admin'
-  /** With the scope `deploy`: units with privileged settings may be submitted. */
-  privileged?: true
-  /** With the scope `deploy`: host units may be submitted. */
-  hostUnits?: true
-  /**
-   * Patterns of unit names. If set, access is limited to matching units.
-   * @maxItems 64
-   * @minItems 1
-   */
-  units?: readonly string[]
-  /** The allowed values of each label. If set, access is limited to matching machines. */
-  machines?: Record<string, readonly string[]>
-  /** When it was created. In Unix milliseconds. */
-  createdMs: number
-  /** When it expires. In Unix milliseconds. */
-  expiresMs: number
-  /** When it was last used, accurate to the minute; null if no reachable machine has recorded a use. In Unix milliseconds. */
-  lastUsedMs: number | null
-}
-
-/** All users. */
-export interface UsersResponse {
-  users: readonly UserRow[]
-  /** The names of the machines that did not answer. */
-  silentMachines: readonly string[]
 }
 
 /** The release of this node. */
@@ -6545,24 +6482,6 @@ export abstract class Operations {
     })
   }
 
-  /** Adds a user and issues the certificate. */
-  addUser(body: Loose<AddUserRequest>): Promise<UserCreated> {
-    return this.requestJson({ method: 'POST', path: `/v1/users`, body })
-  }
-
-  /** Lists users and their permissions. */
-  listUsers(): Promise<UsersResponse> {
-    return this.requestJson({ method: 'GET', path: `/v1/users` })
-  }
-
-  /** Removes a user and revokes the certificate. */
-  deleteUser(name: string): Promise<Removed> {
-    return this.requestJson({
-      method: 'DELETE',
-      path: `/v1/users/${encodeURIComponent(name)}`,
-    })
-  }
-
   /** Lets a machine join. */
   enrolMachine(body: Loose<EnrolMachineRequest>): Promise<MachineAdmitted> {
     return this.requestJson({ method: 'POST', path: `/v1/enrol`, body })
@@ -6717,7 +6636,7 @@ export abstract class Operations {
        */
       until?: number
       /**
-       * Only the requests of this token (its id) or user.
+       * Only the requests of the tokens with this name or id.
        * @maxLength 64
        */
       callerId?: string

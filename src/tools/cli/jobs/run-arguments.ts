@@ -9,7 +9,7 @@ export const dockerFlagOption = 'docker-flag'
 
 /** Matches the options that take a value, both those of `run` and the global ones. */
 const takesValue =
-  /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
+  /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|token)$/
 /** The boolean options of `run` itself, including their `--no-` forms. */
 const ownBooleanOption = /^(?:-h|--(?:no-)?(?:json|rm|detach|help|version))$/
 const runHelp = 'jangada run --help'

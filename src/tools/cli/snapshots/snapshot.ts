@@ -13,8 +13,8 @@ import { snapshotLines, stateLines } from './state-text.ts'
 const filePositional = word('Path of the snapshot')
 
 const omissions = [
-  'A cluster restored from it has no data of volumes, secrets, certificates, uploaded files, built images, tokens,',
-  'users or receivers of alerts. "jangada backup add" saves all of that.',
+  'A cluster restored from it has no data of volumes, secrets, certificates, uploaded files, built images, tokens',
+  'or receivers of alerts. "jangada backup add" saves all of that.',
 ]
 
 const save = defineCommand({

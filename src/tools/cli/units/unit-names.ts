@@ -119,7 +119,7 @@ function unknownNameText(word: string, nearest: string | undefined): string {
   return nearest === undefined ? text : `${text}. Did you mean ${nearest}?`
 }
 
-/** For the lists of units that a secret, a token or a user is limited to. */
+/** For the lists of units that a secret or a token is limited to. */
 export const permittedUnits = async (
   node: NodeClient,
   words: readonly string[],

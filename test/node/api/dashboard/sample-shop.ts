@@ -113,7 +113,7 @@ export async function deployShop(node: Node): Promise<void> {
 /** Gives the revisions and their events different authors and times. */
 async function backdate({ store }: Node): Promise<void> {
   const past = (number: number) => ({
-    author: { kind: 'user', name: number === 1 || number === 3 ? 'ana' : 'rui' } as const,
+    author: { kind: 'token', name: number === 1 || number === 3 ? 'ana' : 'rui' } as const,
     atMs: clock.wallMs() - ([3e8, 78e5, 72e5, 7e4][number - 1] ?? 0),
   })
   const { value: project } = (await readLocalRecord(store, keyspace.projects, 'shop'))!

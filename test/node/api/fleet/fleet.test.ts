@@ -214,7 +214,7 @@ t.test('paths and methods that fleet does not have are refused', async (t) => {
   const unknown = await fleet('GET', '/units', undefined, { listener: 'tls' })
   t.match(unknown, {
     status: 401,
-    text: /^{"error":{"code":401,"message":"this request needs a token or a certificate;/,
+    text: /^{"error":{"code":401,"message":"this request needs a token;/,
   })
 })
 

@@ -32,7 +32,7 @@ for (const name of [
   'work/units/my app.service',
   'work/unit.txt',
   'work/job@.service',
-  'alice.pem',
+  'alice.token',
 ]) {
   writeFileSync(inHome(name), '')
 }
@@ -118,7 +118,7 @@ const cases = [
   ['start w\t', 'web.service'],
   ['start job@\t', 'job@.service'],
   ['start units\tm\t', 'units/my app.service'],
-  ['units --cert-file ~/al\t', inHome('alice.pem')],
+  ['units --token-file ~/al\t', inHome('alice.token')],
   ['units --token-file=unit.\t', '--token-file=unit.txt'],
   ['init --state-dir un\tx', 'units/x'],
   ['machine drain job\t', 'job'],

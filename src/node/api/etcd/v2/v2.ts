@@ -15,10 +15,7 @@ import { keysMethods, keysUrl } from './request.ts'
 
 /** Unsupported path prefixes, each with the reason that the client gets. */
 const unsupported = [
-  [
-    '/v2/auth',
-    'Jangada has no etcd users and roles: use "jangada token add" and "jangada cluster user"',
-  ],
+  ['/v2/auth', 'Jangada has no etcd users and roles: use "jangada token add"'],
   ['/v2/stats/leader', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
   ['/v2/stats/store', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
 ] as const

@@ -61,7 +61,7 @@ export async function runUnary<Output>(
 function identify(node: V3Node, client: EtcdClient, method: Method): Promise<Caller> | Caller {
   if (method.scope !== 'open') return authorize(node, client, method, method.scope)
   const anonymous = { kind: 'anonymous' } as const
-  if ((client.bearer ?? client.user) === undefined) return anonymous
+  if (client.bearer === undefined) return anonymous
   // Treat an invalid token as no token: a client still sends its expired token when it authenticates again.
   return authorize(node, client, method, 'read').catch(() => anonymous)
 }

@@ -210,7 +210,7 @@ const unsupported: readonly (readonly [RegExp, string])[] = [
   [/\/snapshot/i, 'to save a snapshot, use "jangada cluster snapshot save"'],
   [/\/defragment/i, 'the store needs no defragmentation'],
   [/\/hash/i, "the store has no hashes in etcd's format"],
-  [/\bauth\//i, 'users and roles are managed with "jangada token add" and "jangada cluster user"'],
+  [/\bauth\//i, 'users and roles are managed with "jangada token add"'],
   [
     /\b(lock|election)\//i,
     "use the client library's locks and elections, which need only leases and keys",
