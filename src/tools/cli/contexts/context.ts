@@ -45,7 +45,7 @@ const add = defineCommand({
         replace: { type: 'boolean', describe: 'Replace an existing context with this name' },
       })
       .example([
-        ['$0 context add prod --endpoint https://10.0.0.1 --token-file alice.token', ''],
+        ['$0 context add prod --endpoint https://10.0.0.1 --token-file token', ''],
         ['$0 context add lab --endpoint https://10.9.0.1 --token-file -', ''],
       ])
       .epilogue(

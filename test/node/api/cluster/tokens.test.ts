@@ -15,7 +15,7 @@ async function setUp() {
   return { ...node, add, auditOf }
 }
 
-t.test('the audit log, revisions and the dashboard keep the name of a revoked token', async (t) => {
+t.test('the audit log and revisions keep the name of a revoked token', async (t) => {
   const { ask, add, auditOf } = await setUp()
   const { id, token } = (await add('alice')).value
   const alice = { listener: 'tls', bearer: token } as const
@@ -28,10 +28,6 @@ t.test('the audit log, revisions and the dashboard keep the name of a revoked to
   ])
   const { text } = await ask('GET', '/v1/units/web.service/revisions')
   t.match(text, '"author":{"kind":"token","name":"alice"}')
-  const bob = { listener: 'tls', bearer: (await add('bob', 'read')).value.token } as const
-  const page = (await ask('GET', '/unit?name=web.service', undefined, bob)).text
-  t.match(page, 'token alice')
-  t.match(page, 'Signed in as bob">bob<')
   t.notMatch((await ask('GET', '/status', undefined, { listener: 'plain' })).text, 'alice')
 
   t.not((await add('alice')).value.id ?? id, id, 'the name is free again')

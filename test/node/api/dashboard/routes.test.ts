@@ -196,6 +196,22 @@ t.test('the page of a machine shows the age of its system image, if it runs one'
   t.notMatch(await pageOf('n5', anonymous), imageDate)
 })
 
+t.test('a page names the token of its viewer, and the revoked token of an author', async (t) => {
+  const node = await clusterFor(t)
+  const add = async (name: string) =>
+    withToken((await node.ask('POST', '/v1/tokens', { name, role: 'deploy' })).value.token)
+  await node.ask(
+    'POST',
+    '/v1/units/mail.service/state',
+    { desired: 'inactive' },
+    await add('alice'),
+  )
+  await node.ask('DELETE', '/v1/tokens/alice')
+  const { text } = await node.ask('GET', '/unit?name=mail.service', undefined, await add('bob'))
+  t.ok(text.includes('token alice'))
+  t.ok(text.includes('>bob</span>'))
+})
+
 t.test('the dashboard shows each scope only what the API would return to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
