@@ -171,7 +171,7 @@ const access: Story = {
     'jangada token add alice': { saves: 'alice.token' },
     'echo TOKEN': {
       replace: { TOKEN: "$(grep -om1 'A1[.][0-9a-f.]*' alice.token)" },
-      after: 'jangada ps && jangada context use local && jangada context rm shop',
+      after: 'jangada machines && jangada context use local && jangada context rm shop',
     },
   },
 }
