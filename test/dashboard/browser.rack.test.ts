@@ -213,7 +213,7 @@ t.test(
     await seeText(page, 'shop / web is progressing · 3 of 4 updated, 3 of 4 ready')
     await seeText(page, 'shop-web-3 is not ready yet')
     await seeText(page, 'shop_pgdata')
-    await seeText(page, 'rollback to 1 · user ana')
+    await seeText(page, 'rollback to 1 · token ana')
     t.ok(await page.$('td a[href="https://10.77.0.1:443/"]'), 'an address is a link')
     t.equal(await page.$('button'), null, 'the scope read gets no button')
     await follow('Changes')

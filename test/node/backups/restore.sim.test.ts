@@ -39,6 +39,15 @@ async function newCluster({ repositories }: SimulatedCluster): Promise<Simulated
 const isRunning = (cluster: SimulatedCluster, name: string): boolean =>
   machinesRunning(cluster, `shop-${name}@1.service`).length > 0
 
+async function addTokens(cluster: SimulatedCluster): Promise<{ id: string }[]> {
+  const add = (body: object) => request<{ id: string }>(cluster, 'POST', '/v1/tokens', body)
+  return [
+    await add({ name: 'alice', role: 'read' }),
+    await add({ name: 'bob', role: 'admin' }),
+    await add({ role: 'machine' }),
+  ]
+}
+
 for (const at of [1, 3]) {
   const which = at === 3 ? 'is gone' : 'returns with an empty disk'
   void t.test(`a new cluster gets everything, when the volume's machine ${which}`, async (t) => {
@@ -50,13 +59,7 @@ for (const at of [1, 3]) {
     await request(old, 'PATCH', '/v1/settings', { settings: { status: 'off', 'host-units': 'on' } })
     const userKeys = ['\0\x80', 'colour', '\xff'.repeat(maxKeyLength)]
     for (const key of userKeys) await write(old, putKey(key, 'blue'))
-    const newToken = (role: string, more = {}) =>
-      request<{ id: string }>(old, 'POST', '/v1/tokens', { role, ...more })
-    const oldTokens = [
-      await newToken('read', { name: 'alice' }),
-      await newToken('admin', { name: 'bob' }),
-      await newToken('machine'),
-    ]
+    const oldTokens = await addTokens(old)
     await f.addTarget(old)
     await f.backUp(old)
 

@@ -2,6 +2,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { recordRefusal } from '../../../../src/node/api/audited.ts'
+import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { ids, machine, makeNode, type TestResponse, unitFile } from '../fixture.ts'
 
 const codeOf = ({ value }: TestResponse): string => value?.error?.code
@@ -35,12 +36,23 @@ t.test('the audit log and revisions keep the name of a revoked token', async (t)
 })
 
 t.test('of simultaneous requests for one name, only one succeeds', async (t) => {
-  const { add } = await setUp()
-  const responses = await Promise.all(['alice', 'alice', 'bob'].map((name) => add(name)))
-  t.same(
-    responses.map(({ status }) => status),
-    [201, 409, 201],
-  )
+  const { add, context, store, init } = await setUp()
+  const overtaken: typeof context.store = {
+    ...context.store,
+    transact: async (transaction) => {
+      await add('alice')
+      return store.transact(transaction)
+    },
+  }
+  const request = {
+    name: 'alice',
+    scope: 'read',
+    roleCeiling: 'worker',
+    uses: 1,
+    lifetimeMs: 1,
+  } as const
+  const late = createToken({ ...context, store: overtaken }, init.files.caCertificatePem, request)
+  await t.rejects(late, { code: 'JGD_CONFLICT', message: 'the token alice exists' })
 })
 
 t.test('a name cannot imitate the cluster, an id or another name', async (t) => {

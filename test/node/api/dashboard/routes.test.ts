@@ -221,7 +221,7 @@ t.test('the dashboard shows each scope only what the API would return to it', as
     'through the proxy',
     ':443',
     'shop_pgdata',
-    'user ana',
+    'token ana',
     'has not passed',
   )
   secrets.push('Since revision')
