@@ -26,7 +26,6 @@ export const restoredKinds: Readonly<
   /** Credentials, and what only the old CA's key decrypts. */
   backup: [
     k.tokens,
-    k.users,
     k.secrets,
     k.registries,
     k.cloudConfigs,
@@ -78,6 +77,7 @@ export const restoredKinds: Readonly<
     k.members,
     k.admissions,
     k.nonces,
+    k.namedToken,
     k.systemImages,
     k.storedBinaries,
     k.bootFiles,

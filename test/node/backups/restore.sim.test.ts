@@ -39,6 +39,15 @@ async function newCluster({ repositories }: SimulatedCluster): Promise<Simulated
 const isRunning = (cluster: SimulatedCluster, name: string): boolean =>
   machinesRunning(cluster, `shop-${name}@1.service`).length > 0
 
+async function addTokens(cluster: SimulatedCluster): Promise<{ id: string }[]> {
+  const add = (body: object) => request<{ id: string }>(cluster, 'POST', '/v1/tokens', body)
+  return [
+    await add({ name: 'alice', role: 'read' }),
+    await add({ name: 'bob', role: 'admin' }),
+    await add({ role: 'machine' }),
+  ]
+}
+
 for (const at of [1, 3]) {
   const which = at === 3 ? 'is gone' : 'returns with an empty disk'
   void t.test(`a new cluster gets everything, when the volume's machine ${which}`, async (t) => {
@@ -50,12 +59,12 @@ for (const at of [1, 3]) {
     await request(old, 'PATCH', '/v1/settings', { settings: { status: 'off', 'host-units': 'on' } })
     const userKeys = ['\0\x80', 'colour', '\xff'.repeat(maxKeyLength)]
     for (const key of userKeys) await write(old, putKey(key, 'blue'))
-    const newToken = (role: string) => request<{ id: string }>(old, 'POST', '/v1/tokens', { role })
-    const oldTokens = [await newToken('read'), await newToken('machine')]
+    const oldTokens = await addTokens(old)
     await f.addTarget(old)
     await f.backUp(old)
 
     const cluster = await newCluster(old)
+    await request(cluster, 'POST', '/v1/tokens', { name: 'bob', role: 'read' })
     const wrong = await f.runTask(cluster, { kind: 'restore' }, { ...f.source, passphrase: 'no' })
     t.equal(wrong.error?.code, 'JGD_BACKUP_PASSPHRASE')
     if (at === 3) {
@@ -89,9 +98,9 @@ for (const at of [1, 3]) {
     const tokens = (await listRecords(store, keyspace.tokens, 'local')).map(({ value }) => value)
     const ofOld = tokens.filter(({ id }) => oldTokens.some((each) => each.id === id))
     t.same(
-      ofOld.map(({ scope }) => scope),
-      ['read'],
-      'API tokens come back, join tokens do not',
+      ofOld.map(({ name, scope }) => `${name} ${scope}`),
+      ['alice read'],
+      'API tokens come back unless their name is taken, and join tokens do not',
     )
 
     t.same((await f.statusOf(cluster)).targets, [], 'it does not write to the repository unasked')
