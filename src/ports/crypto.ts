@@ -62,6 +62,8 @@ export interface Crypto {
   expiryOf(certificatePem: string): number
   /** SubjectPublicKeyInfo of a certificate that `readCertificate` has accepted. */
   publicKeyOf(certificatePem: string): Uint8Array
+  /** Creates the signing request of a web server, as PEM. `host` may be a wildcard. */
+  createServerCsr(key: KeyPair, host: string): Promise<string>
   /** Reads the certificate of a web server with its key, of any CA. Checks neither the dates nor the signatures. */
   readServerCertificate(
     chainPem: string,

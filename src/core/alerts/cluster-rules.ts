@@ -1,5 +1,6 @@
 /** The alert rules about the quorum, floating addresses and certificates. */
 import { statusOf } from '../../base/machines/status.ts'
+import { legoSecrets } from '../../base/network/lego.ts'
 import { dayOf, listNames } from '../../base/text/text.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
@@ -153,15 +154,19 @@ export const certificateOrderFailing: AlertRule = {
   plural: 'host names get no new certificate',
   command: 'jangada secret certificate ls',
   *problems({ hosts }) {
-    for (const { host, attempts } of hosts) {
+    for (const { host, challenge, attempts } of hosts) {
       // The third failure comes five minutes after the first.
       if (attempts?.failures === undefined || attempts.failures.count < 3) continue
+      const check =
+        challenge === 'dns'
+          ? `the settings acme-dns and acme-dns-resolvers, and the secret ${legoSecrets.provider}`
+          : 'that the name points to the cluster and that the CA reaches port 80'
       yield {
         subject: host,
         summary: 'the orders of a certificate keep failing',
         description:
-          `The last order for ${host} failed: ${attempts.failures.cause}. Next: check that the name points to the ` +
-          `cluster and that the CA reaches port 80, then run: jangada secret certificate renew ${host}`,
+          `The last order for ${host} failed: ${attempts.failures.cause}. Next: check ${check}, ` +
+          `then run: jangada secret certificate renew ${host}`,
       }
     }
   },

@@ -6,6 +6,7 @@ import type {
   CertificateRecord,
 } from '../records/schemas/certificate.ts'
 import { chooseCertificates, isPublicName, isUploaded } from './coverage.ts'
+import type { DnsChallengeSettings } from '../../base/network/lego.ts'
 import { dayOf } from '../../base/text/text.ts'
 
 /** The records that decide the certificates of all host names. */
@@ -13,15 +14,29 @@ export interface CertificateFacts {
   readonly nowMs: number
   /** Undefined while ACME is off. */
   readonly directory: { readonly url: string; readonly isDefault: boolean } | undefined
+  /** Undefined while the DNS challenge is off. */
+  readonly dns?: DnsChallengeSettings | undefined
   readonly hosts: readonly string[]
   readonly certificates: readonly CertificateRecord[]
   readonly orders: readonly AcmeOrderRecord[]
   readonly attempts: readonly AcmeAttemptsRecord[]
 }
 
+type Challenge = 'http' | 'dns'
+
+export const challengeOf = ({ url }: AcmeOrderRecord): Challenge =>
+  url === undefined ? 'dns' : 'http'
+
+export function challengeFor(host: string, { dns }: CertificateFacts): Challenge {
+  if (dns === undefined) return 'http'
+  const isListed = dns.domains?.some((each) => `.${host}`.endsWith(`.${each}`)) ?? true
+  return isListed ? 'dns' : 'http'
+}
+
 /** The facts about one host name. */
 export interface HostFacts {
   readonly host: string
+  readonly challenge: Challenge
   readonly certificate: CertificateRecord | undefined
   readonly order: AcmeOrderRecord | undefined
   /** Attempts at another directory do not count. */
@@ -40,6 +55,7 @@ export function hostFactsOf(facts: CertificateFacts): HostFacts[] {
     const obstacle = obstacleOf(host, certificate, facts)
     return {
       host,
+      challenge: challengeFor(host, facts),
       certificate,
       order,
       obstacle,
@@ -53,11 +69,18 @@ const upload = 'jangada secret certificate add CHAIN KEY'
 function obstacleOf(
   host: string,
   certificate: CertificateRecord | undefined,
-  { directory }: CertificateFacts,
+  facts: CertificateFacts,
 ): string | undefined {
+  const { directory, dns } = facts
   if (certificate !== undefined && isUploaded(certificate))
     return `its certificate was uploaded. Next: upload a new one: ${upload}`
   if (directory === undefined) return `acme-directory is off. Next: upload a certificate: ${upload}`
+  if (host.startsWith('*.') && challengeFor(host, facts) !== 'dns') {
+    const step = dns
+      ? `add ${host.slice(2)} to acme-dns-domains`
+      : 'set acme-dns (see "jangada docs certificates")'
+    return `a wildcard needs the DNS challenge. Next: ${step}, or upload a certificate: ${upload}`
+  }
   return directory.isDefault && !isPublicName(host)
     ? `no public CA can validate this name. Next: set acme-directory to your own CA, or upload a certificate: ${upload}`
     : undefined
@@ -67,7 +90,7 @@ export const certificateStateSchema = Type.Object(
   {
     state: Type.Enum(['none', 'waiting', 'ordering', 'failed', 'valid', 'expired'], {
       description:
-        '`none`: the cluster does not order one. `waiting`: it will, when a proxy is ready. `valid` also holds during a renewal.',
+        '`none`: the cluster does not order one. `waiting`: it will, when a proxy is ready or its turn comes. `valid` also holds during a renewal.',
     }),
     message: Type.String({ description: 'The state in words, with the cause of a failure.' }),
     notAfterMs: Type.Optional(Type.Number()),
@@ -77,7 +100,7 @@ export const certificateStateSchema = Type.Object(
 export type CertificateState = Type.Static<typeof certificateStateSchema>
 
 export function certificateStateOf(
-  { host, certificate, order, attempts, obstacle }: HostFacts,
+  { host, challenge, certificate, order, attempts, obstacle }: HostFacts,
   nowMs: number,
 ): CertificateState {
   const isOrdering = order !== undefined || attempts?.isRequested === true
@@ -94,5 +117,6 @@ export function certificateStateOf(
   if (obstacle !== undefined) return { state: 'none', message: `no certificate: ${obstacle}` }
   if (isOrdering) return { state: 'ordering', message: 'ordering a certificate' }
   if (failure !== undefined) return { state: 'failed', message: `no certificate: ${failure}` }
-  return { state: 'waiting', message: 'no certificate yet: it is ordered when a proxy is ready' }
+  const when = challenge === 'dns' ? 'its turn comes' : 'a proxy is ready'
+  return { state: 'waiting', message: `no certificate yet: it is ordered when ${when}` }
 }

@@ -2,9 +2,11 @@
  * The cluster settings that an operator may change while the cluster runs. They are read and written as text.
  */
 import { fromBase64, toHex, utf8 } from '../../base/encoding/bytes.ts'
+import type { DnsChallengeSettings } from '../../base/network/lego.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { formatSubnet, isIn, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import { parseSyslogServer } from '../../base/logs/syslog.ts'
+import { textMax } from './fields.ts'
 import type { ClusterSettingsRecord } from './schemas/cluster.ts'
 import { isReservedPort } from '../../base/network/overlay.ts'
 import type { ProxySettings } from '../../base/network/proxy.ts'
@@ -12,6 +14,11 @@ import type { ProxySettings } from '../../base/network/proxy.ts'
 /** The values of settings that no operator has set. */
 export const defaults = {
   acmeDirectory: 'https://acme-v02.api.letsencrypt.org/directory',
+  acmeDns: 'off',
+  acmeDnsDomains: 'all',
+  /** lego 5 has another command line. */
+  acmeDnsImage: 'goacme/lego:v4.35.2',
+  acmeDnsResolvers: 'system',
   acmeEmail: 'none',
   acmeRoot: 'public',
   /** The newest patch release. `docs/explanation/releases.md` asks for it before each release. */
@@ -122,6 +129,19 @@ export function acmeDirectoryOf(
   return { url, isDefault: url === defaults.acmeDirectory }
 }
 
+/** Undefined while the DNS challenge is off. */
+export function dnsChallengeOf(
+  settings: ClusterSettingsRecord | undefined,
+): DnsChallengeSettings | undefined {
+  if (settings?.acmeDns === undefined) return undefined
+  return {
+    provider: settings.acmeDns,
+    domains: settings.acmeDnsDomains?.split(','),
+    resolvers: settings.acmeDnsResolvers?.split(',') ?? [],
+    image: settings.acmeDnsImage ?? defaults.acmeDnsImage,
+  }
+}
+
 export function proxySettingsOf(settings: ClusterSettingsRecord | undefined): ProxySettings {
   const { proxyImage, proxyMachines, proxyPorts, proxyReplicas } = { ...defaults, ...settings }
   const [http = 0, https = 0] = proxyPorts.split(',').map(Number)
@@ -205,12 +225,40 @@ const numberSetting = (
 const shortFingerprint = (pem: string): string =>
   toHex(sha1(fromBase64(pem.replaceAll(/-----.*?-----|\s/g, '')) ?? utf8(pem))).slice(0, 16)
 
+const imagePattern = /^[a-z\d][\w./:@-]{0,254}$/
+
+const isListOf =
+  (item: RegExp) =>
+  (text: string): boolean =>
+    text.length <= textMax && text.split(',').every((each) => item.test(each))
+
 export const settingsList: readonly Setting[] = [
   textSetting('acmeDirectory', /^(?:off|https:\/\/[\w.:[\]-]{1,256}(?:\/[!-~]{0,256})?)$/, {
     name: 'acme-directory',
     values: 'an https URL, or off',
     description:
       "the CA that issues certificates for host names; using it agrees to the CA's terms",
+  }),
+  textSetting('acmeDns', /^[a-z][a-z\d-]{0,31}$/, {
+    name: 'acme-dns',
+    values: "lego's code for a DNS provider, or off",
+    description:
+      'provider for the DNS challenge, with its variables in the secret jangada-acme-dns',
+  }),
+  textSetting('acmeDnsDomains', isListOf(/^[a-z\d-]+(?:\.[a-z\d-]+)*$/), {
+    name: 'acme-dns-domains',
+    values: 'all, or domains such as example.com,example.org',
+    description: 'domains whose host names use the DNS challenge',
+  }),
+  textSetting('acmeDnsImage', imagePattern, {
+    name: 'acme-dns-image',
+    values: 'an image of lego 4.35, with sh and awk',
+    description: 'image of the job that answers the DNS challenge',
+  }),
+  textSetting('acmeDnsResolvers', isListOf(/^[\w.-]+(?::\d{1,5})?$/), {
+    name: 'acme-dns-resolvers',
+    values: 'system, or HOST[:PORT] with commas',
+    description: 'resolvers with which that job finds the zone that the CA sees',
   }),
   textSetting('acmeEmail', /^[\w.+'-]{1,64}@[\w.-]{1,253}$/, {
     name: 'acme-email',
@@ -330,7 +378,7 @@ export const settingsList: readonly Setting[] = [
     description: 'age of a running system image at which an alert fires',
   }),
   // These four become part of the proxy's unit file, so their checks must be strict.
-  textSetting('proxyImage', /^[a-z\d][\w./:@-]{0,254}$/, {
+  textSetting('proxyImage', imagePattern, {
     name: 'proxy-image',
     values: 'an image of Traefik 3, with wget',
     description: 'image of the proxy that serves host names',

@@ -1,5 +1,6 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
+import { isLegoSecret, isLegoUnit, legoJob } from '../../base/network/lego.ts'
 import { isProjectName } from '../../base/units/projects.ts'
 import type { SecretRecord } from '../records/schemas/trust.ts'
 import { allowsUnit, parseUnitPattern, type TokenLimits } from './token-limits.ts'
@@ -24,6 +25,7 @@ export function checkUnitMayUseSecret(
   { name, project }: { readonly name: string; readonly project: string | undefined },
   secret: Secret,
 ): JangadaError | undefined {
+  if (isLegoSecret(secret.name)) return reservedSecretError(secret.name)
   if (allowsUnit(secret, name) || allowsProject(secret, project)) return undefined
   return notAllowedError(project === undefined ? name : projectEntry(project), secret.name)
 }
@@ -45,6 +47,7 @@ export function checkLimitedTokenMayUseSecret(
   name: string,
   secret: Secret | undefined,
 ): JangadaError | undefined {
+  if (isLegoSecret(name)) return reservedSecretError(name)
   const hasAllowlist = secret?.units !== undefined && secret.project === undefined
   const isForAll = hasAllowlist && allowsUnit(secret, '*.service')
   if (limits.project !== undefined) {
@@ -63,6 +66,11 @@ export function checkLimitedTokenMayUseSecret(
   )
 }
 
+const reservedSecretError = (name: string): JangadaError =>
+  new JangadaError('JGD_FORBIDDEN', `the secret ${name} is reserved for the DNS challenge`, {
+    hint: 'store a secret with another name',
+  })
+
 const notAllowedError = (unit: string, name: string): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', `${unit} may not use the secret ${name}`, {
     hint: `an administrator can allow it: jangada secret allow ${name} ${unit}`,
@@ -73,6 +81,8 @@ export interface SecretRequestFacts {
   readonly unit: string
   /** The project that owns the unit. */
   readonly project?: string | undefined
+  /** The job of which the unit is an instance. */
+  readonly job?: string | undefined
   readonly name: string
   /** The unit is placed on the machine that asks, and is not displaced. */
   readonly isPlaced: boolean
@@ -86,6 +96,7 @@ export interface SecretRequestFacts {
 export function checkMachineMayReadSecret({
   unit,
   project,
+  job,
   name,
   isPlaced,
   unitSecrets,
@@ -105,6 +116,7 @@ export function checkMachineMayReadSecret({
     )
   }
   if (record === undefined) return unknownSecretError(name)
+  if (job === legoJob && isLegoUnit(unit) && isLegoSecret(name)) return undefined
   return checkUnitMayUseSecret({ name: unit, project }, record)
 }
 

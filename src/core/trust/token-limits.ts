@@ -7,6 +7,7 @@
  * services.
  */
 import { assertNever } from '../../base/assert.ts'
+import { isLegoUnit } from '../../base/network/lego.ts'
 import { globMatcher } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
 import { rowsOf, type Restriction, type SettingRow, settingRows } from '../units/limits/settings.ts'
@@ -50,8 +51,9 @@ const matchersOf = memoize((patterns: readonly string[]) =>
   patterns.flatMap((pattern) => globMatcher(pattern) ?? []),
 )
 
+/** No pattern covers the job that has the credentials of the DNS provider. */
 export const allowsUnit = ({ units }: TokenLimits, name: string): boolean =>
-  units === undefined || matchersOf(units).some((matches) => matches(name))
+  !isLegoUnit(name) && (units === undefined || matchersOf(units).some((matches) => matches(name)))
 
 export const coversMachine = (
   { machines = {} }: TokenLimits,

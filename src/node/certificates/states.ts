@@ -7,7 +7,7 @@ import {
 } from '../../core/certificates/host-state.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { RecordKind } from '../../core/records/record.ts'
-import { acmeDirectoryOf } from '../../core/records/settings.ts'
+import { acmeDirectoryOf, dnsChallengeOf } from '../../core/records/settings.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type RecordReader, timeSlicedReader } from '../cluster-state/record-access.ts'
@@ -25,10 +25,12 @@ export async function readCertificateFacts(
   const store = timeSlicedReader(context)
   const read = async <T>(kind: RecordKind<T, readonly string[]>): Promise<T[]> =>
     (await listRecords(store, kind, 'local')).map(({ value }) => value)
+  const [settings] = await read(keyspace.clusterSettings)
   return {
     hosts,
     nowMs: context.clock.wallMs(),
-    directory: acmeDirectoryOf((await read(keyspace.clusterSettings))[0]),
+    directory: acmeDirectoryOf(settings),
+    dns: dnsChallengeOf(settings),
     certificates: await read(keyspace.certificates),
     orders: await read(keyspace.acmeOrders),
     attempts: await read(keyspace.acmeAttempts),

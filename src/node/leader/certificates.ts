@@ -3,11 +3,12 @@
  * failures. So the next leader finishes the same order, and elections do not use up the CA's rate limits.
  */
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
+import type { DnsChallengeSettings } from '../../base/network/lego.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { proxyService } from '../../base/network/proxy.ts'
 import { escapeControlCharacters } from '../../base/text/control-characters.ts'
 import { cutText, dayOf } from '../../base/text/text.ts'
-import type { CertificateFacts } from '../../core/certificates/host-state.ts'
+import { type CertificateFacts, challengeFor } from '../../core/certificates/host-state.ts'
 import { type CertificatePlan, isOverdue, planCertificates } from '../../core/certificates/plan.ts'
 import { textMax } from '../../core/records/fields.ts'
 import {
@@ -21,9 +22,10 @@ import {
   serviceStatuses,
 } from '../../core/records/keyspace.ts'
 import type { AcmeOrderRecord } from '../../core/records/schemas/certificate.ts'
-import { acmeDirectoryOf } from '../../core/records/settings.ts'
+import { acmeDirectoryOf, dnsChallengeOf } from '../../core/records/settings.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
+import type { KeyPair } from '../../ports/crypto.ts'
 import type { Acme, AcmeAccount } from '../../ports/network/acme.ts'
 import { certificateRecordOf } from '../certificates/changes.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -32,12 +34,14 @@ import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { openValue, sealValue } from '../secrets/secrets.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
+import { assertStillLeading, type LeaderTerm, followViews } from './context.ts'
 import {
-  assertStillLeading,
-  type ControllerContext,
-  type LeaderTerm,
-  followViews,
-} from './context.ts'
+  decideLegoRemoval,
+  decideLegoStart,
+  hasLegoJob,
+  type LegoContext,
+  readLegoProgress,
+} from './jobs/lego-job.ts'
 import { Runner } from './runner.ts'
 
 /** The pause between two steps of an order, and between two looks at a proxy that is not ready. */
@@ -61,15 +65,20 @@ interface Session {
   readonly ca: Awaited<ReturnType<typeof readCa>>
 }
 
+interface Step {
+  readonly compare?: readonly Compare[]
+  readonly then: readonly Operation[]
+}
+
 const remove = (key: string): Operation => ({ kind: 'delete', key })
 
 export class CertificateController {
-  readonly #context: ControllerContext & CertificatePorts
+  readonly #context: LegoContext & CertificatePorts
   readonly #leaderTerm: LeaderTerm
   readonly #runner: Runner
   readonly #views
 
-  constructor(context: ControllerContext & CertificatePorts, leaderTerm: LeaderTerm) {
+  constructor(context: LegoContext & CertificatePorts, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     const retry = { message: 'cannot order certificates', afterMs: stepEveryMs, afterMsMax: 60_000 }
@@ -95,6 +104,7 @@ export class CertificateController {
     return {
       nowMs: this.#context.clock.wallMs(),
       directory: acmeDirectoryOf(views.settings.values[0]),
+      dns: dnsChallengeOf(views.settings.values[0]),
       hosts: views.hosts.values.map(({ host }) => host),
       certificates: views.certificates.values,
       orders: views.orders.values,
@@ -119,12 +129,13 @@ export class CertificateController {
       })),
     ]
     await this.#delete(plan.obsolete)
+    if (hasLegoJob(this.#context)) await this.#removeUnneededJob()
     if (facts.directory === undefined || steps.length === 0) return
     const session = await this.#openSession(facts.directory.url)
     await Promise.all(
       steps.map(async ({ host, order, guards }) => {
-        const writes = await (order ? this.#advance(session, order) : this.#start(session, host))
-        await this.#commit([...guards, unchanged(session.ca.key, session.ca)], writes)
+        const { compare = [], then } = await this.#step(session, facts, host, order)
+        await this.#commit([...guards, ...compare, unchanged(session.ca.key, session.ca)], then)
       }),
     )
     await sleep(this.#context.clock, stepEveryMs, this.#leaderTerm.signal)
@@ -171,6 +182,11 @@ export class CertificateController {
     )
   }
 
+  async #removeUnneededJob(): Promise<void> {
+    const removal = await decideLegoRemoval(this.#context)
+    if (removal && !(await this.#commit(removal.compare, removal.then))) this.#runner.wake()
+  }
+
   /** Creates the account's key for the first order. */
   async #openSession(url: string): Promise<Session> {
     const { store, crypto, clusterKeys } = this.#context
@@ -190,22 +206,56 @@ export class CertificateController {
     return { ca, account: { url, rootPem, email, keyPem } }
   }
 
-  async #start({ account, ca }: Session, host: string): Promise<Operation[]> {
-    const { acme, crypto, clock } = this.#context
+  async #step(
+    session: Session,
+    facts: CertificateFacts,
+    host: string,
+    order: AcmeOrderRecord | undefined,
+  ): Promise<Step> {
+    if (order !== undefined) return { then: await this.#advance(session, order) }
+    if (facts.dns && challengeFor(host, facts) === 'dns')
+      return this.#startDns(session, host, facts.dns)
+    return { then: await this.#startHttp(session, host) }
+  }
+
+  async #startDns(session: Session, host: string, dns: DnsChallengeSettings): Promise<Step> {
+    const { crypto } = this.#context
+    const { account } = session
+    // The previous order's job is still being removed.
+    if (hasLegoJob(this.#context)) return { then: [] }
+    const key = await crypto.generateKey()
+    const { url, rootPem, email } = account
+    const request = { dns, url, rootPem, email, csrPem: await crypto.createServerCsr(key, host) }
+    const job = await decideLegoStart(this.#context, request, this.#failureCount(url, host))
+    if ('cause' in job) return { then: this.#fail(account, host, job.cause) }
+    const order = await this.#newOrder(session, host, key)
+    return { compare: job.compare, then: [...job.then, acmeOrders.put(order, host)] }
+  }
+
+  async #startHttp(session: Session, host: string): Promise<Operation[]> {
+    const { acme, crypto } = this.#context
+    const { account } = session
     const created = await acme.createOrder(account, host)
     if (created.kind === 'failed') return this.#fail(account, host, created.cause)
     const { kind: _kind, ...fields } = created
     if (Object.values(fields).some(({ length }) => length > textMax))
       return this.#fail(account, host, "the CA's response is too long")
-    const { privateKeyPem } = await crypto.generateKey()
+    const order = await this.#newOrder(session, host, await crypto.generateKey())
+    return [acmeOrders.put({ ...order, ...fields }, host)]
+  }
+
+  async #newOrder(
+    { account, ca }: Session,
+    host: string,
+    { privateKeyPem }: KeyPair,
+  ): Promise<AcmeOrderRecord> {
     const sealed = await sealValue(
       this.#context,
       ca.value,
       acmeOrders.key(host),
       utf8(privateKeyPem),
     )
-    const order = { v: 1, host, directory: account.url, startedMs: clock.wallMs(), sealed } as const
-    return [acmeOrders.put({ ...order, ...fields }, host)]
+    return { v: 1, host, directory: account.url, startedMs: this.#context.clock.wallMs(), sealed }
   }
 
   async #advance({ account, ca }: Session, order: AcmeOrderRecord): Promise<Operation[]> {
@@ -214,7 +264,10 @@ export class CertificateController {
     const key = await openValue(clusterKeys, acmeOrders.key(host), order.sealed)
     if (key === undefined) return this.#fail(account, host, 'its key cannot be decrypted')
     const keyPem = fromUtf8(key)
-    const progress = await acme.advanceOrder(account, { url, host, keyPem })
+    const progress =
+      url === undefined
+        ? await readLegoProgress(this.#context, order, this.#leaderTerm.signal)
+        : await acme.advanceOrder(account, { url, host, keyPem })
     if (progress.kind === 'pending' && !isOverdue(order, clock.wallMs())) return []
     if (progress.kind !== 'issued')
       return this.#fail(account, host, progress.cause ?? 'the CA has not finished it in time')
@@ -230,10 +283,14 @@ export class CertificateController {
     ]
   }
 
+  #failureCount(directory: string, host: string): number {
+    const attempts = this.#views.attempts.get(host)?.value
+    return attempts?.directory === directory ? (attempts.failures?.count ?? 0) : 0
+  }
+
   #fail({ url: directory }: AcmeAccount, host: string, reason: string): Operation[] {
     const cause = cutText(escapeControlCharacters(reason), causeCharactersMax)
-    const before = this.#views.attempts.get(host)?.value
-    const count = 1 + (before?.directory === directory ? (before.failures?.count ?? 0) : 0)
+    const count = 1 + this.#failureCount(directory, host)
     const failures = { count, cause, lastMs: this.#context.clock.wallMs() }
     const message = `the order of a certificate for ${host} has failed: ${cause}`
     return [

@@ -34,6 +34,7 @@ import { EndedUnits } from './units/ended-units.ts'
 import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
+import type { Blobs } from '../blobs/blobs.ts'
 import type { Send } from '../alerts/send.ts'
 import { AlertController } from './alerts/alert-controller.ts'
 import { Deliveries } from './alerts/deliveries.ts'
@@ -66,6 +67,7 @@ export interface LeaderControllersOptions
   readonly resolveImage: Containers['resolveImage']
   readonly autoscaling: Autoscaling
   readonly certificates: CertificatePorts
+  readonly blobs: Pick<Blobs, 'read' | 'findOnlyOn'>
   readonly jobs: Jobs
   readonly send: Send
   /** The calls that switch machines on and off. */
@@ -185,7 +187,7 @@ export class LeaderControllers {
     const model = new ClusterModel()
     const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
     const certificates = new CertificateController(
-      { ...context, ...options.certificates },
+      { ...context, ...options.certificates, blobs, placement },
       leaderTerm,
     )
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)

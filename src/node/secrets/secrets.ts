@@ -11,7 +11,8 @@ import {
   utf8,
 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { placements, secrets } from '../../core/records/keyspace.ts'
+import { legoSecrets } from '../../base/network/lego.ts'
+import { acmeAccount, placements, secrets } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas/trust.ts'
 import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
@@ -139,7 +140,7 @@ export async function openSecret(
   const placement = await readRecord(store, placements, machineId, unit)
   // Local reads are enough here, because the linearizable read above has brought this machine's copy up to date.
   const unitRecord = await readUnit(store, unit, { machine: machineId })
-  const record = (await readLocalRecord(store, secrets, name))?.value
+  const record = await readSealed(store, name)
   const parsed = unitRecord && parseContainerUnit(unit, unitRecord.value.file)
   const spec = parsed?.ok === true ? parsed.spec : undefined
   const refusal = checkMachineMayReadSecret({
@@ -149,17 +150,28 @@ export async function openSecret(
       job: spec?.job?.job,
       project: spec?.project,
     }),
+    job: spec?.job?.job,
     name,
     isPlaced: grantsAccess(placement?.value),
     unitSecrets: spec?.secrets ?? [],
     record,
   })
   if (refusal !== undefined) throw refusal
-  const value = record && (await openValue(keys, name, record.sealed))
+  const value = record && (await openValue(keys, record.sealedAs, record.sealed))
   if (value !== undefined) return value
   throw new JangadaError('JGD_NOT_FOUND', `the secret ${name} cannot be decrypted`, {
     hint: `store it again: jangada secret set ${name}`,
   })
+}
+
+/** The record of a secret, with the name for which its value was sealed. */
+async function readSealed(store: EnrolContext['store'], name: string) {
+  if (name === legoSecrets.account) {
+    const account = await readLocalRecord(store, acmeAccount, 'account')
+    return account && { name, sealed: account.value.sealed, sealedAs: account.key }
+  }
+  const found = await readLocalRecord(store, secrets, name)
+  return found && { ...found.value, sealedAs: name }
 }
 
 export interface SecretComparison {

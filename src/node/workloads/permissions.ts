@@ -3,6 +3,7 @@
  * submit privileged settings, and to which units and machines it is limited.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { isLegoUnit, legoJob } from '../../base/network/lego.ts'
 import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
@@ -157,6 +158,12 @@ export function authorizeSubmit(
   // A unit without `@` would have the same short name as the proxy's service.
   const isReserved = isProxyUnit(spec.name) || spec.name === `${proxyPrefix}.service`
   if (isReserved && !permissions.mayDeployProxy) throw reservedNameError(spec.name)
+  if (isLegoUnit(spec.name) || spec.name === `${legoJob}.service`) {
+    throw forbiddenError({
+      message: `the name ${legoJob} is reserved for the DNS challenge`,
+      hint: 'choose another name',
+    })
+  }
   if (spec.runsAs === 'host') requireMaySubmitHostUnit(permissions, spec, fileName)
   else requireMaySubmitContainer(permissions, { spec, options }, fileName)
 }
@@ -245,6 +252,12 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
     throw forbiddenError({
       message: `${name} can read the keys of all certificates`,
       hint: 'use a privileged token without --units and --machines',
+    })
+  }
+  if (isLegoUnit(name)) {
+    throw forbiddenError({
+      message: `${name} has the credentials of the DNS provider, so it runs no other command`,
+      hint: `read its output: jangada logs ${name}`,
     })
   }
   if (permissions.isPrivileged) return

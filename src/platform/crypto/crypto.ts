@@ -55,6 +55,7 @@ export function nodeCrypto(): Crypto {
     },
     importKey: async (privateKeyPem) => importKey(privateKeyPem),
     createCaCertificate,
+    createServerCsr: async (key, host) => (await import('./csr.ts')).writeServerCsr(key, host),
     createCsr: async (key, name) => (await import('./csr.ts')).writeCsr(key, name),
     readCsr,
     issueCertificate,

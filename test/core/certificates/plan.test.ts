@@ -1,7 +1,7 @@
 /** When certificates are ordered, renewed and deleted. */
 import t from 'tap'
 import { chooseCertificates, isPublicName } from '../../../src/core/certificates/coverage.ts'
-import type { CertificateFacts } from '../../../src/core/certificates/host-state.ts'
+import { type CertificateFacts, hostFactsOf } from '../../../src/core/certificates/host-state.ts'
 import {
   certificatesMax,
   openOrdersMax,
@@ -38,19 +38,17 @@ const failed = (count: number, lastMs: number) => [
 const order = (name = host) =>
   ({ v: 1, host: name, directory, url: '', startedMs: 0, sealed: '' }) as const
 
+const factsWith = (changes: Partial<CertificateFacts>): CertificateFacts => ({
+  nowMs: 0,
+  directory: { url: directory, isDefault: true },
+  hosts: [host],
+  certificates: [],
+  orders: [],
+  attempts: [],
+  ...changes,
+})
 const plan = (changes: Partial<CertificateFacts>, isProxyReady = true) =>
-  planCertificates(
-    {
-      nowMs: 0,
-      directory: { url: directory, isDefault: true },
-      hosts: [host],
-      certificates: [],
-      orders: [],
-      attempts: [],
-      ...changes,
-    },
-    isProxyReady,
-  )
+  planCertificates(factsWith(changes), isProxyReady)
 const isOrdered = (changes: Partial<CertificateFacts>): boolean => plan(changes).start.length > 0
 
 t.test(
@@ -155,4 +153,46 @@ t.test('a certificate and a back-off outlive their host name for a while', async
   t.same(plan({ certificates: [certificate(), ...many] }).obsolete.certificates, [
     many.at(-1)?.name,
   ])
+})
+
+const wildcardHost = '*.jangada.dev'
+const dns = { provider: 'rfc2136', domains: ['jangada.dev'], resolvers: [], image: 'lego' }
+
+t.test('a wildcard without the DNS challenge says what it needs', async (t) => {
+  const hosts = [wildcardHost]
+  t.notOk(isOrdered({ hosts }))
+  t.match(
+    hostFactsOf(factsWith({ hosts }))[0]?.obstacle,
+    /needs the DNS challenge. Next: set acme-dns/,
+  )
+  const elsewhere = factsWith({ hosts, dns: { ...dns, domains: ['gada.dev'] } })
+  t.match(hostFactsOf(elsewhere)[0]?.obstacle, /add jangada.dev to acme-dns-domains/)
+})
+
+t.test('DNS challenges need no proxy, and take turns beside the HTTP challenges', async (t) => {
+  const hosts = ['jangada.dev', host, wildcardHost, 'other.dev']
+  t.same(plan({ hosts, dns }, false).start, [wildcardHost])
+  const { url: _url, ...open } = order()
+  t.same(plan({ hosts, dns, orders: [open] }).start, ['other.dev'])
+  t.same(plan({ orders: [open] }).obsolete.orders, [host], 'the challenge was turned off')
+  t.same(plan({ dns, orders: [order()] }).obsolete.orders, [host], 'or on')
+})
+
+t.test('an ordered wildcard serves the names below it, and ends their failures', async (t) => {
+  const certificates = [certificate(wildcardHost, { storedMs: 1 })]
+  const facts = { dns, certificates, attempts: failed(3, 0) }
+  t.match(plan({ ...facts, nowMs: dayMs }), {
+    start: { length: 0 },
+    obsolete: { attempts: [host] },
+  })
+  t.match(plan({ ...facts, nowMs: 60 * dayMs }), {
+    start: [host],
+    obsolete: { attempts: { length: 0 } },
+  })
+})
+
+t.test('a name is not ordered again and again while an old wildcard lasts longer', async (t) => {
+  const old = certificate(wildcardHost, { directory: 'https://other', notAfterMs: 365 * dayMs })
+  t.ok(isOrdered({ certificates: [old] }))
+  t.notOk(isOrdered({ certificates: [old, certificate()] }))
 })

@@ -30,12 +30,12 @@ export const pointNames = (rack: Rack, ...names: readonly string[]): Promise<str
   rack.sh(client, ['sh', '-c', `echo ${floatingAddress} ${names.join(' ')} >>/etc/hosts`])
 
 /** Starts Pebble on the client, and makes it the cluster's CA. */
-export async function usePebble(rack: Rack): Promise<void> {
+export async function usePebble(rack: Rack, flags: readonly string[] = []): Promise<void> {
   const directory = path.join(repository, '.cache/pebble')
   mkdirSync(directory, { recursive: true })
   const { address } = rack.host(client)
   const pebble = await preparePebble(directory, { address, port: 14_000, httpPort: 80 })
-  await rack.sh(client, ['systemd-run', ...pebble.command])
+  await rack.sh(client, ['systemd-run', '-u', 'pebble', ...pebble.command, ...flags])
   const settings = [`acme-directory=${pebble.url}`, `acme-root=${pebble.rootPem}`]
   await until(rack.clock, waitOptions('the cluster accepts Pebble'), async () => {
     const { code } = await rack.exec('n1', ['jangada', 'cluster', 'set', ...settings])

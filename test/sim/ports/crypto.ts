@@ -31,9 +31,8 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
     generateKey: async () => toKeyPair(toHex(random.bytes(16))),
     importKey: async (privateKeyPem) => {
       const seed = seedOf(privateKeyPem)
-      if (seed === undefined) {
+      if (seed === undefined)
         throw new JangadaError('JGD_STATE_DIR', 'the private key cannot be read')
-      }
       return toKeyPair(seed)
     },
     createCaCertificate: async (key, claims, previous) =>
@@ -43,6 +42,7 @@ export function simulatedCrypto(random: SeededRandom): Crypto {
         spki: spkiOf(key),
         ...claims,
       }),
+    createServerCsr,
     createCsr: async (key, machineId) =>
       encodePem('REQUEST', spkiOf(key), { machineId, spki: spkiOf(key) }),
     readCsr: async (requestPem) => {
@@ -98,6 +98,15 @@ export const simulatedServerCertificate = (
   notAfterMs: number,
 ): string =>
   encodePem('SERVER', '', { keyHash: simulatedKeyHash(keyPem), names, notBeforeMs, notAfterMs })
+
+const createServerCsr: Crypto['createServerCsr'] = async (key, host) =>
+  encodePem('REQUEST', spkiOf(key), { keyHash: key.keyHash, names: [host] })
+
+/** The certificate for a request of `createServerCsr`. */
+export const simulatedCertificateFor = (
+  csrPem: string,
+  fields: Partial<ServerCertificate>,
+): string => encodePem('SERVER', '', { ...decodePem('REQUEST', csrPem), ...fields })
 
 const createSelfSignedCertificate: Crypto['createSelfSignedCertificate'] = async (key, claims) => {
   const names = ['default.jangada.invalid']

@@ -50,7 +50,8 @@ export const acmeOrderSchema = Type.Object({
   v: version,
   host: text,
   directory: text,
-  url: text,
+  /** Absent with the DNS challenge, where only lego's job talks to the CA. */
+  url: Type.Optional(text),
   /** The response to the HTTP-01 challenge: its token, a dot, and the thumbprint of the account's key. */
   keyAuthorization: Type.Optional(text),
   startedMs: timeMs,

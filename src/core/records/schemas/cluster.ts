@@ -62,6 +62,11 @@ export const clusterSettingsSchema = Type.Object({
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** The URL of the ACME directory, or `off`. If absent, it is Let's Encrypt's. */
   acmeDirectory: Type.Optional(text),
+  /** The DNS challenge. `dnsChallengeOf` reads these four. */
+  acmeDns: Type.Optional(text),
+  acmeDnsDomains: Type.Optional(text),
+  acmeDnsImage: Type.Optional(text),
+  acmeDnsResolvers: Type.Optional(text),
   acmeEmail: Type.Optional(text),
   /** The root certificate that the directory's HTTPS is verified with, as PEM. If absent, the public roots are used. */
   acmeRoot: Type.Optional(Type.String({ maxLength: settingValueMax })),

@@ -3,6 +3,7 @@
  * instance runs one or more rows of that table.
  */
 import { describeError, JangadaError } from '../../../base/errors.ts'
+import { legoJob } from '../../../base/network/lego.ts'
 import type { JobInstance } from '../../../base/units/jobs.ts'
 import type { JobPermissions, JobRecord, JobSpec } from '../../../core/records/schemas/job.ts'
 import { units } from '../../../core/records/keyspace.ts'
@@ -66,7 +67,7 @@ export function unitOf(
  * instance is checked like a file that the job's owner has submitted.
  */
 export function findUnitProblem(
-  { permissions }: JobRecord,
+  { name: job, permissions }: JobRecord,
   { name, file }: UnitRecord,
 ): string | undefined {
   const parsed = parseUnit(name, file)
@@ -76,6 +77,8 @@ export function findUnitProblem(
   const { spec, options } = parsed
   if (spec.runsAs === 'host')
     return `a job runs only containers, but ${spec.whyNotContainer.reason}`
+  // The leader has written this file itself, under a name that the check refuses.
+  if (job === legoJob) return undefined
   try {
     requireInstanceAllowed(permissions, { spec, options })
     return undefined

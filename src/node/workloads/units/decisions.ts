@@ -518,7 +518,7 @@ export async function requireSecretAccess(
     const record = (await readLocalRecord(store, secrets, name))?.value
     const refusal =
       limits === undefined
-        ? record && checkUnitMayUseSecret(unit, record)
+        ? checkUnitMayUseSecret(unit, record ?? { name })
         : checkLimitedTokenMayUseSecret(limits, unit.name, name, record)
     if (refusal !== undefined) throw refusal
   }
