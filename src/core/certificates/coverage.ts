@@ -43,6 +43,21 @@ export function chooseCertificates(all: readonly CertificateRecord[]): Certifica
   return { served, supersededBy, find: (host) => names.find(host) }
 }
 
+/**
+ * An upload with the value of `isExpired` that it needs now. The leader stores it, so that all proxies choose alike
+ * without a clock. It also takes back what a wrong clock has caused.
+ */
+export function findExpiryChange(all: readonly CertificateRecord[], nowMs: number): CertificateRecord | undefined {
+  const uploads = all.filter(isUploaded)
+  const valid = uploads.filter(({ notAfterMs }) => nowMs < notAfterMs)
+  const mistaken = valid.find(({ isExpired }) => isExpired)
+  if (mistaken !== undefined) return { ...mistaken, isExpired: false }
+  const validNames = new Set(valid.flatMap(({ names }) => names))
+  const expired = uploads.find(({ names, notAfterMs, isExpired }) =>
+    !isExpired && notAfterMs <= nowMs && names.some((name) => validNames.has(wildcardOver(name))))
+  return expired && { ...expired, isExpired: true }
+}
+
 const bestFirst = (a: CertificateRecord, b: CertificateRecord): number =>
   Number(isUploaded(b)) - Number(isUploaded(a)) ||
   b.notAfterMs - a.notAfterMs ||
@@ -64,7 +79,7 @@ class ServedNames {
 
   /** A served certificate beside which this one would add no name, or would give Traefik a choice. */
   findBetter(certificate: CertificateRecord): CertificateRecord | undefined {
-    const { name: first, names, notAfterMs } = certificate
+    const { name: first, names, notAfterMs, isExpired = false } = certificate
     if (names.every((name) => this.find(name) !== undefined)) return this.find(first)
     const sortKey = sortKeyOf(certificate)
     for (const name of names) {
@@ -72,8 +87,8 @@ class ServedNames {
       if (same !== undefined) return same.certificate
       const above = this.#byName.get(wildcardOver(name))
       if (above !== undefined && above.sortKey > sortKey) return above.certificate
-      // It had expired when the wildcard came, and its exact name would win.
-      if (above !== undefined && above.certificate.storedMs > notAfterMs) return above.certificate
+      // It has expired, before the wildcard came or since, and its exact name would win.
+      if (above !== undefined && (isExpired || above.certificate.storedMs > notAfterMs)) return above.certificate
       const below = this.#lowestBelow.get(name)
       if (below !== undefined && below.sortKey < sortKey) return below.certificate
     }

@@ -8,6 +8,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { proxyService } from '../../base/network/proxy.ts'
 import { escapeControlCharacters } from '../../base/text/control-characters.ts'
 import { cutText, dayOf } from '../../base/text/text.ts'
+import { findExpiryChange } from '../../core/certificates/coverage.ts'
 import { type CertificateFacts, challengeFor } from '../../core/certificates/host-state.ts'
 import { type CertificatePlan, isOverdue, planCertificates } from '../../core/certificates/plan.ts'
 import { textMax } from '../../core/records/fields.ts'
@@ -42,6 +43,7 @@ import {
   type LegoContext,
   readLegoProgress,
 } from './jobs/lego-job.ts'
+import type { MemberClocks } from './member-clocks.ts'
 import { Runner } from './runner.ts'
 
 /** The pause between two steps of an order, and between two looks at a proxy that is not ready. */
@@ -59,6 +61,8 @@ export interface CertificatePorts extends Pick<EnrolContext, 'crypto' | 'cluster
   readonly acme: Acme
 }
 
+type Context = LegoContext & CertificatePorts & { readonly clocks: Pick<MemberClocks, 'wallMs'> }
+
 /** What all steps of a pass use. `ca` is the cluster's own CA, for whose key they seal. */
 interface Session {
   readonly account: AcmeAccount
@@ -73,12 +77,12 @@ interface Step {
 const remove = (key: string): Operation => ({ kind: 'delete', key })
 
 export class CertificateController {
-  readonly #context: LegoContext & CertificatePorts
+  readonly #context: Context
   readonly #leaderTerm: LeaderTerm
   readonly #runner: Runner
   readonly #views
 
-  constructor(context: LegoContext & CertificatePorts, leaderTerm: LeaderTerm) {
+  constructor(context: Context, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     const retry = { message: 'cannot order certificates', afterMs: stepEveryMs, afterMsMax: 60_000 }
@@ -129,6 +133,7 @@ export class CertificateController {
       })),
     ]
     await this.#delete(plan.obsolete)
+    if (facts.certificates.length > 0) await this.#recordExpiry()
     if (hasLegoJob(this.#context)) await this.#removeUnneededJob()
     if (facts.directory === undefined || steps.length === 0) return
     const session = await this.#openSession(facts.directory.url)
@@ -180,6 +185,16 @@ export class CertificateController {
       guards,
       guards.map(({ key }) => remove(key)),
     )
+  }
+
+  /** The write wakes the controller for the next one. */
+  async #recordExpiry(): Promise<void> {
+    const view = this.#views.certificates
+    const nowMs = this.#context.clocks.wallMs()
+    const changed = nowMs === undefined ? undefined : findExpiryChange(view.values, nowMs)
+    if (changed === undefined) return
+    const { name } = changed
+    await this.#commit([unchanged(certificates.key(name), view.get(name))], [certificates.put(changed, name)])
   }
 
   async #removeUnneededJob(): Promise<void> {

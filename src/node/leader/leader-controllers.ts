@@ -187,7 +187,7 @@ export class LeaderControllers {
     const model = new ClusterModel()
     const rollout = new RolloutController({ ...context, resolveImage }, leaderTerm, model)
     const certificates = new CertificateController(
-      { ...context, ...options.certificates, blobs, placement },
+      { ...context, ...options.certificates, blobs, placement, clocks },
       leaderTerm,
     )
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)

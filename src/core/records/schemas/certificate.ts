@@ -27,6 +27,8 @@ export const certificateSchema = Type.Object({
   notBeforeMs: Type.Number(),
   notAfterMs: Type.Number(),
   storedMs: timeMs,
+  /** The leader has seen this upload expire below a valid wildcard: see `findExpiryChange`. */
+  isExpired: Type.Optional(Type.Boolean()),
   /** The chain, which begins with the certificate itself. */
   certificatePem: Type.String({ maxLength: pemMax }),
   sealed,
