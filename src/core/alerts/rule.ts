@@ -67,6 +67,7 @@ export interface ClusterFacts {
   readonly users: readonly UserRecord[]
   readonly hosts: readonly {
     readonly host: string
+    readonly challenge?: 'http' | 'dns'
     readonly certificate: Pick<CertificateRecord, 'name' | 'notBeforeMs' | 'notAfterMs'> | undefined
     readonly attempts: Pick<AcmeAttemptsRecord, 'failures'> | undefined
   }[]

@@ -10,14 +10,20 @@ const anonymousAccount = 'noemail@example.com'
 
 /**
  * The errors of some providers quote their credentials, and the logs of a container are shown as they are. So this awk
- * program removes the values of all variables, and the queries of URLs, where a value may be encoded.
+ * program removes the values of all variables, and the queries of URLs, where a value may be encoded. The longest value
+ * goes first, because a password may contain the user's name.
  */
-const redaction = `{
-  for (name in ENVIRON) {
-    count = split(ENVIRON[name], values, "\\n")
-    for (n = 1; n <= count; n++)
-      while (length(values[n]) >= 6 && (at = index($0, values[n])))
-        $0 = substr($0, 1, at - 1) "..." substr($0, at + length(values[n]))
+const redaction = `BEGIN {
+  for (name in ENVIRON)
+    for (n = split(ENVIRON[name], lines, "\\n"); n > 0; n--) values[lines[n]] = 1
+}
+{
+  while (1) {
+    longest = ""
+    for (value in values) if (length(value) > length(longest) && index($0, value)) longest = value
+    if (length(longest) < 6) break
+    at = index($0, longest)
+    $0 = substr($0, 1, at - 1) "..." substr($0, at + length(longest))
   }
   gsub(/[?][^ "]+/, "?...")
   print

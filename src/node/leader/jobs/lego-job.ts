@@ -3,6 +3,7 @@
  * job, and only while no such job exists. So the job belongs to the one open order of this kind, or is left over.
  */
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
+import { unitName } from '../../../base/ids.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { legoJob, legoSecrets } from '../../../base/network/lego.ts'
 import { instanceName, jobDefaults } from '../../../base/units/jobs.ts'
@@ -83,7 +84,7 @@ export async function readLegoProgress(
   if (found === undefined) return failed(`the job ${legoJob} was removed`)
   const { state, message } = found.status.value
   if (state === 'running') {
-    const obstacles = context.placement.unplaced.get(instanceName(legoJob, 1))
+    const obstacles = context.placement.unplaced.get(unitName(instanceName(legoJob, 1)))
     if (obstacles !== undefined && isPlacementOverdue(order, context.clock.wallMs()))
       return failed(`lego cannot run on its machine: ${describeObstacleCounts(obstacles)}`)
     return { kind: 'pending', cause: message || 'lego has not finished in time' }
