@@ -33,6 +33,7 @@ import {
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
 import { runs } from '../support/unit-state.ts'
 import { brokenWords, click, confirm, fill, press, seeText, signIn } from './person.ts'
+import { addHosts } from '../node/api/dashboard/sample-hosts.ts'
 
 t.setTimeout(600_000)
 
@@ -67,6 +68,7 @@ const pages = {
   compose: ['/unit?name=shop-web@.service', '4 (current)'],
   container: ['/unit?name=shop-web@3.service', 'instance of shop / web'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
+  hosts: ['/hosts', 'mail.example.com'],
   jobs: ['/jobs', 'Next run'],
   job: ['/job?name=load', 'NAME=rui'],
   events: ['/events', 'no heartbeat'],
@@ -93,6 +95,7 @@ t.test(
   'every page is accessible, on a desktop in light mode and on a phone in dark mode',
   async (t) => {
     const { page, problems } = await tabFor(t, node.init.adminToken)
+    addHosts(t, node)
     for (const [screen, scheme] of [
       ['desktop', 'light'],
       ['phone', 'dark'],
@@ -120,6 +123,7 @@ t.test(
 
 t.test('the pages can be read and filtered without JavaScript', async (t) => {
   const { page, problems } = await tabFor(t, node.init.adminToken)
+  addHosts(t, node)
   await page.setJavaScriptEnabled(false)
   for (const [name, [url, text]] of Object.entries(pages)) {
     let shown = ''

@@ -47,6 +47,7 @@ import { type OpenStreams, peerPort, type ProcessOptions, SimulatedProcess } fro
 import type { SimulatedProgram } from './ports/program.ts'
 import type { SimulatedSystem } from './ports/running-system.ts'
 import { Counters, type LogSink } from './ports/logs-and-metrics.ts'
+import { SimulatedProxy } from './ports/engine/proxy.ts'
 import { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedSyslog } from './ports/syslog.ts'
 import { SimulatedSocketServer } from './ports/socket-server.ts'
@@ -66,6 +67,7 @@ import type { Clock } from '../../src/ports/clock.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'
 import type { VoterTarget } from './shape.ts'
 import { SimulatedBlobDirectories } from './ports/engine/blob-directories.ts'
+import { SimulatedAccessLogFiles } from './ports/access-log-files.ts'
 
 /** The time after which systemd restarts a process that has ended by itself. */
 const restartAfterMs = 500
@@ -137,7 +139,9 @@ export class SimulatedMachine {
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
   readonly blobDirectories = new SimulatedBlobDirectories()
+  readonly accessLogFiles = new SimulatedAccessLogFiles()
   readonly proxyFiles = new SimulatedSecretFiles()
+  readonly proxy = new SimulatedProxy(this.proxyFiles)
   /** This machine's view of the server that the `syslog` setting names. */
   readonly syslog = new SimulatedSyslog()
   /** The counters of all agents that have run on this machine. */
@@ -216,6 +220,7 @@ export class SimulatedMachine {
       name: spec.name,
       registry: [pulledImage, proxySettingsOf(undefined).image],
     })
+    this.engine.proxy = this.proxy
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, spec.clockRate)
     this.systemd = new SimulatedSystemd(time)
     this.power = new SimulatedPower(this, time)
@@ -422,6 +427,7 @@ export class SimulatedMachine {
       syslog: this.syslog,
       socketServer: this.socketServer,
       secretFiles: this.secretFiles,
+      accessLogFiles: this.accessLogFiles,
       proxyFiles: this.proxyFiles,
       resultDirectories: this.engine.resultDirectories,
       endpoints,
@@ -481,6 +487,7 @@ export class SimulatedMachine {
     this.systemd.powerOff()
     this.secretFiles.clear()
     this.proxyFiles.clear()
+    this.accessLogFiles.clear()
     this.overlay.tables = undefined
     this.overlay.networks = undefined
     this.floating.addresses.clear()

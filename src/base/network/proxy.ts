@@ -33,6 +33,10 @@ export interface ProxySettings {
 export const urlOfHost = (host: string, { https }: ProxySettings['ports']): string =>
   `https://${host}${https === 443 ? '' : `:${https}`}`
 
+/** A request for logs names an access log by its URL, which cannot be the name of a unit. Undefined for other words. */
+export const hostOfUrl = (word: string): string | undefined =>
+  /^https?:\/\/([\w*.-]+)(?::\d+)?\/?$/.exec(word)?.[1]?.toLowerCase()
+
 /** A host name belongs to a project, whose services may share it, or to a service outside all projects. */
 export interface HostOwner {
   readonly service: string
@@ -41,6 +45,15 @@ export interface HostOwner {
 
 export const isOwnedBy = (claim: HostOwner, { service, project }: HostOwner): boolean =>
   claim.project === project && (project !== undefined || claim.service === service)
+
+/** `shop.example.com`, or `shop.example.com/api`. */
+export const routeText = ({
+  host,
+  path,
+}: {
+  readonly host: string
+  readonly path: string
+}): string => (path === '/' ? host : host + path)
 
 /** For the routes of one unit or one host name, as JSON. Every proxy's machine has a copy. */
 export const routesCharactersMax = 32_768

@@ -1,6 +1,7 @@
 /** Translates routes into Traefik's routers, services and middlewares. `service-host.ts` has checked all their texts. */
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
+import { fragmentOf } from './access-log.ts'
 import { backendNameOf, forwardedRouterNameOf, routerNameOf } from './names.ts'
 import { findAuthServer, isProtected, type Route, type Server } from './routes.ts'
 
@@ -158,7 +159,7 @@ function addBackends(draft: Draft, route: Route): object {
   for (const [name, servers] of backends) {
     const loadBalancer = {
       passHostHeader: true,
-      servers: servers.map((each) => ({ url: urlOf(each) })),
+      servers: servers.map((each) => ({ url: urlOf(each) + fragmentOf(each.endpoint) })),
       serversTransport: servers.some(({ protocol }) => protocol === 'https')
         ? 'unverified'
         : undefined,

@@ -4,8 +4,10 @@
  */
 import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
+import { latencyBoundsMs } from '../metrics/series.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
+import { accessLogFileBytesMax, accessLogOptions } from './access-log.ts'
 import { routesOf } from './routes.ts'
 import { type AccessInput, dialTimeout, traefikRoutesOf } from './traefik-routes.ts'
 
@@ -13,7 +15,8 @@ import { type AccessInput, dialTimeout, traefikRoutesOf } from './traefik-routes
 export const routesFile = { directory: '/etc/jangada', name: 'routes.yaml' } as const
 /** The user and group `nobody`. */
 export const proxyUser = 65_534
-const healthAddress = '127.0.0.1:8082'
+/** The private entry point, which only the container itself reaches. */
+export const healthAddress = '127.0.0.1:8082'
 /** How long a stopping proxy waits for open requests. */
 const graceSeconds = 30
 
@@ -27,13 +30,15 @@ function isOlder(version: string, other: string): boolean {
   return false
 }
 
-/**
- * PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. An older
- * one does not start with the option, so only an image whose tag shows its version gets it.
- */
-function aliasHeaderOptions(image: string): readonly string[] {
+/** Traefik does not start with an unknown option, so only an image whose tag shows its version gets a newer one. */
+function isAtLeast(image: string, wanted: string): boolean {
   const version = /:v?(\d+\.\d+\.\d+)(?:@|$)/.exec(image)?.[1]
-  if (version === undefined || isOlder(version, '3.7.12')) return []
+  return version !== undefined && !isOlder(version, wanted)
+}
+
+/** PHP and others read `X.Forwarded.For` as `X-Forwarded-For`. Traefik can drop such headers from 3.7.12 on. */
+function aliasHeaderOptions(image: string): readonly string[] {
+  if (!isAtLeast(image, '3.7.12')) return []
   return ['http', 'https', 'health'].map(
     (name) => `--entrypoints.${name}.http.aliasheadersstrategy=delete`,
   )
@@ -43,6 +48,7 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
   const words = [
     `--user ${proxyUser}:${proxyUser} --read-only --cap-drop ALL --security-opt no-new-privileges`,
     `--health-cmd "wget -qO- http://${healthAddress}/ping" --health-interval 3s`,
+    `--ulimit fsize=${accessLogFileBytesMax}`,
     image,
     '--entrypoints.http.address=:8080',
     `--entrypoints.http.http.redirections.entrypoint.to=:${ports.https}`,
@@ -58,12 +64,18 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
     '--entrypoints.https.transport.respondingtimeouts.readtimeout=24h',
     `--entrypoints.https.transport.lifecycle.gracetimeout=${graceSeconds}s`,
     `--entrypoints.health.address=${healthAddress} --ping.manualrouting`,
+    '--metrics.prometheus.manualrouting --metrics.prometheus.addentrypointslabels=false',
+    '--metrics.prometheus.addrouterslabels=true --metrics.prometheus.addserviceslabels=true',
+    `--metrics.prometheus.buckets=${latencyBoundsMs.map((ms) => ms / 1000).join()}`,
     ...aliasHeaderOptions(image),
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
     // The default of 2 s is as long as a container waits before it stops.
     '--providers.providersthrottleduration=100ms',
     `--serverstransport.forwardingtimeouts.dialtimeout=${dialTimeout}`,
     '--global.checknewversion=false --log.level=INFO --log.nocolor',
+    ...accessLogOptions,
+    // Readers never get a query string, even if the file has it.
+    ...(isAtLeast(image, '3.7.2') ? ['--accesslog.fields.queryparameters.defaultmode=drop'] : []),
   ]
   return `[Unit]
 Description=The proxy that serves the host names of the cluster
@@ -109,6 +121,11 @@ export function routesText(input: RoutesInput): string {
   const routers: Record<string, object> = {
     // So the proxy is healthy only when it has read this file.
     own_ping: { entryPoints: ['health'], rule: 'Path(`/ping`)', service: 'ping@internal' },
+    own_metrics: {
+      entryPoints: ['health'],
+      rule: 'Path(`/metrics`)',
+      service: 'prometheus@internal',
+    },
     // The node's port has other pages, which must not become public.
     own_acme: {
       entryPoints: ['http'],

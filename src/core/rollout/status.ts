@@ -15,6 +15,8 @@ import {
   type TimedReplica,
 } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
+import { progressOf } from './progress.ts'
+import { serviceOf } from '../../base/units/services.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
 
@@ -23,6 +25,7 @@ const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000, operator
 /** The store does not record the end of every unit, for example of a host unit. An exit counts after this time anyway. */
 const exitMs = 5000
 const reasonMax = 1024
+const dependenciesMax = 64
 
 export interface JudgedReplica extends TimedReplica {
   /** Undefined if the replica does not keep the service from being ready. */
@@ -38,6 +41,7 @@ export interface StatusInput {
   /** The step creates, starts, stops or moves units, so `replicas` is about to be outdated. */
   readonly isChanging: boolean
   readonly applied: number
+  readonly wallMs: number
   /** A service that must stop before this one. */
   readonly stoppingDependent: string | undefined
   readonly dependencyWaitOf: DependencyWaitOf
@@ -78,7 +82,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
   const completed = replicas.where(countsAsCompleted).length
   const restarted = replicas.lowest(latestRestartFirst)
   const lastRestart = restarted && { unit: restarted.unit.name, atMs: restarted.restartedMs ?? 0 }
-  return {
+  return withDetails(input, replicas, {
     v: 1,
     service: name,
     observed,
@@ -96,6 +100,27 @@ export function statusOf(input: StatusInput): ServiceStatus {
     ...(finished !== undefined && { finished }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),
+  })
+}
+
+/** Adds the deadline, and the facts that `first-cause.ts` follows. */
+function withDetails(
+  { service, units, wallMs }: StatusInput,
+  replicas: Rows<JudgedReplica>,
+  status: ServiceStatus,
+): ServiceStatus {
+  const { waitsFor } = status
+  const { rules } = replicas.of(waitsFor?.unit ?? '')[0] ?? replicas.where(isLaunched)[0] ?? {}
+  const progress = progressOf(status, service.status, wallMs, rules?.update?.delayMs ?? 0)
+  const dependsOn = new Set(rules?.startConditions.map(({ unit }) => serviceOf(unit)))
+  dependsOn.delete(service.name)
+  const lostMachine =
+    waitsFor?.kind === 'machine' && units.of(waitsFor.unit)[0]?.lostMachines.toSorted()[0]
+  return {
+    ...status,
+    ...(lostMachine && { waitsFor: { ...waitsFor, lostMachine } }),
+    ...(progress && { progress }),
+    ...(dependsOn.size > 0 && { dependsOn: [...dependsOn].slice(0, dependenciesMax) }),
   }
 }
 
@@ -222,8 +247,8 @@ const rankOf = ({ wait, change, turn }: JudgedReplica): number | undefined =>
     kindsByRank.indexOf(wait.kind) -
     (turn === undefined ? 0 : 0.5)
 
-export function judgeWait(replica: Replica, input: JudgeInput): JudgedWait | undefined {
-  if (!isLaunched(replica) || isSettled(replica, input)) return undefined
+export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait | undefined {
+  if (!isLaunched(replica) || (isSettled(replica, input) && !replica.isInDoubt)) return undefined
   const { unit, machine, pointer, change, condition } = replica
   const cause = causeOf(replica, input)
   const { kind, needsUser } = cause
@@ -257,7 +282,7 @@ function waitFor(
 }
 
 function causeOf(
-  replica: Replica,
+  replica: TimedReplica,
   { dependencyWaitOf }: Pick<JudgeInput, 'dependencyWaitOf'>,
 ): Cause {
   const { condition, change, unit, rules } = replica
@@ -270,7 +295,10 @@ function causeOf(
   const dependencyWait =
     (change ?? unit.hold) && dependencyWaitOf(rules, change ? 'update' : 'start')
   if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
-  const own = 'reason' in condition ? condition.reason : 'it has only just started'
+  const ofReady = replica.isInDoubt
+    ? "its responses are being compared with the old version's"
+    : 'it has only just started'
+  const own = 'reason' in condition ? condition.reason : ofReady
   if (change === undefined && condition.kind === 'starting' && condition.needsOperator)
     return { kind: 'operator', reason: own, needsUser: true }
   return { kind: 'start', reason: change ? 'it waits for its turn' : own, needsUser: false }

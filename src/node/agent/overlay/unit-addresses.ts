@@ -35,7 +35,9 @@ import { readNameServers } from '../name-servers.ts'
 import { type AddressFile, addressFile, addressFileContent } from './address-file.ts'
 import { ConnectionResets } from './connection-resets.ts'
 import { LocalNetworks } from './local-networks.ts'
+import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
+import { AccessLogRotation, type AccessLogRotationOptions } from '../logs/access-log-rotation.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
 
 /**
@@ -56,7 +58,10 @@ export interface UnitAddressesOptions
       MachineOverlayOptions,
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
+    Pick<LocalProxiesOptions, 'lastContainerList'>,
+    Pick<AccessLogRotationOptions, 'accessLogFiles'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
+  readonly containers: LocalProxiesOptions['containers'] & AccessLogRotationOptions['containers']
   readonly disk: Disk
   readonly entropy: Entropy
   readonly networks: Networks
@@ -64,7 +69,9 @@ export interface UnitAddressesOptions
 }
 
 export class UnitAddresses {
+  readonly accessLog: AccessLogRotation
   readonly proxyRoutes: ProxyRoutes
+  readonly localProxies: LocalProxies
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
   readonly #options: UnitAddressesOptions
@@ -117,6 +124,8 @@ export class UnitAddresses {
         resets.refresh()
       },
     })
+    this.localProxies = new LocalProxies(options)
+    this.accessLog = new AccessLogRotation(options)
     this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
     this.machineOverlay = new MachineOverlay({
       ...options,
@@ -220,7 +229,8 @@ export class UnitAddresses {
         EndpointsConfig: { [network.Name]: { IPAMConfig: { IPv4Address: address } } },
       },
     }
-    return this.proxyRoutes.addToContainer(attached, unit)
+    const routed = await this.proxyRoutes.addToContainer(attached, unit)
+    return this.accessLog.addToContainer(routed, unit)
   }
 
   /**

@@ -3,8 +3,12 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
+import type { HostOwner } from '../../../base/network/proxy.ts'
+import { figureNames, figuresOf, type RequestSubject } from '../../../core/metrics/requests.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
-import { machines } from '../../../core/records/keyspace.ts'
+import { routesIn } from '../../../core/proxy/host-records.ts'
+import { ownerNameOf } from '../../../core/proxy/names.ts'
+import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   coversInstances,
@@ -18,13 +22,15 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { HistoryScope } from '../../metrics/messages.ts'
 import type { ApiContext } from '../context.ts'
-import { namedSchema, list, map, number, string, time } from '../fields.ts'
+import { list, map, namedSchema, number, oneOf, string, time } from '../fields.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { nullable, plainText } from '../responses.ts'
 import { requireAccess, type Permissions } from '../../workloads/permissions.ts'
 import { permissionsOf, type Caller, type Route, route } from '../route.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { readUnit } from '../../cluster-state/units.ts'
+
+type UsageScope = Exclude<HistoryScope, RequestSubject>
 
 const historyQuery = Type.Object({
   rangeSeconds: Type.Integer({
@@ -46,7 +52,8 @@ const historyResponseSchema = namedSchema(
     series: map(
       list(nullable(number())),
       `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
-        `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}.`,
+        `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}. ` +
+        `A history of requests has only ${figureNames.join(', ')}.`,
     ),
   },
 )
@@ -67,8 +74,27 @@ const loadsResponseSchema = namedSchema(
   },
 )
 
+const requestsResponseSchema = namedSchema('RequestsResponse', 'The requests of the last minute.', {
+  requests: list(
+    namedSchema('RequestsRow', 'The mean rates of a host name or a service.', {
+      kind: oneOf(['host', 'service'], "A host name also counts the proxy's own responses."),
+      name: string('The host name or the service.'),
+      requestsPerSecond: number('All responses.'),
+      status2xxPerSecond: number('Successes.'),
+      status3xxPerSecond: number('Redirects.'),
+      status4xxPerSecond: number('Client errors.'),
+      status5xxPerSecond: number('Server errors.'),
+      latencyP50Ms: nullable(number('An estimate of the median; null without requests.')),
+      latencyP95Ms: nullable(number('The same for the 95th percentile.')),
+    }),
+    'Empty without a leader, or if no proxy has been measured.',
+  ),
+})
+
 export const metricsRoutes = (context: ApiContext): Route[] => [
   ...historyRoutes(context),
+  ...requestRoutes(context),
+  requestRatesRoute(context),
   route({
     method: 'GET',
     url: '/v1/metrics/loads',
@@ -109,7 +135,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
 function historyRoutes(context: ApiContext): Route[] {
   const shared = { method: 'GET', access: 'monitor' } as const
   const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
-  const read = async (caller: Caller, scope: HistoryScope, rangeSeconds: number) => {
+  const read = async (caller: Caller, scope: UsageScope, rangeSeconds: number) => {
     await requireMayReadHistory(context, permissionsOf(caller), scope)
     return context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
   }
@@ -155,7 +181,106 @@ function historyRoutes(context: ApiContext): Route[] {
   ]
 }
 
-function unitScope(name: string): HistoryScope {
+function requestRoutes(context: ApiContext): Route[] {
+  const shared = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
+  const schema = { querystring: historyQuery, responses: { 200: historyResponseSchema } }
+  const read = (scope: RequestSubject, rangeSeconds: number) =>
+    context.metricsHistory.read({ scope, rangeMs: rangeSeconds * 1000 })
+  return [
+    route({
+      ...shared,
+      url: '/v1/hosts/:host/requests/history',
+      schema: {
+        ...schema,
+        operationId: 'getHostRequests',
+        summary: 'The requests for a host name since it has its owner, for up to one day',
+      },
+      handler: async ({ params, query, caller }) =>
+        read(await findHost(context, permissionsOf(caller), params.host), query.rangeSeconds),
+    }),
+    route({
+      ...shared,
+      url: '/v1/services/:name/requests/history',
+      schema: {
+        ...schema,
+        operationId: 'getServiceRequests',
+        summary: 'The requests that the proxies have passed to a service, for up to one day',
+      },
+      handler: async ({ params: { name }, query, caller }) => {
+        await requireMayReadHistory(context, permissionsOf(caller), unitScope(name))
+        return read({ kind: 'service', service: name }, query.rangeSeconds)
+      },
+    }),
+  ]
+}
+
+const requestRatesRoute = (context: ApiContext): Route =>
+  route({
+    method: 'GET',
+    url: '/v1/requests',
+    access: 'read',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'listRequests',
+      summary: 'The rate, status classes and latency of each host name and its services',
+      responses: { 200: requestsResponseSchema },
+    },
+    handler: async ({ caller }) => {
+      const subjects = await visibleSubjects(context, permissionsOf(caller))
+      const all = await context.metricsHistory.requestRates(subjects)
+      const requests = subjects.flatMap((subject, at) => {
+        const rates = all[at]
+        const name = subject.kind === 'host' ? subject.host : subject.service
+        return rates ? { kind: subject.kind, name, ...figuresOf(rates) } : []
+      })
+      return { requests }
+    },
+  })
+
+/** Host names come first. */
+async function visibleSubjects(
+  context: ApiContext,
+  { limits = {} }: Permissions,
+): Promise<readonly RequestSubject[]> {
+  const records = (await listRecords(timeSlicedReader(context), hosts, 'local')).map(
+    ({ value }) => value,
+  )
+  const services = new Set(
+    records
+      .flatMap(routesIn)
+      .filter(({ redirect }) => redirect === undefined)
+      .map(({ service }) => service),
+  )
+  const subjects: RequestSubject[] = []
+  for (const record of records)
+    if (coversOwner(limits, record))
+      subjects.push({ kind: 'host', owner: ownerNameOf(record), host: record.host })
+  for (const service of services)
+    if (coversInstances(limits, service)) subjects.push({ kind: 'service', service })
+  return subjects
+}
+
+/** All services of a project share its host names. */
+const coversOwner = (limits: TokenLimits, { project, service }: HostOwner): boolean =>
+  limits.project === undefined
+    ? coversInstances(limits, project === undefined ? service : `${project}-*@.service`)
+    : limits.project === project
+
+/** To a limited caller, the name of another owner does not exist. */
+async function findHost(
+  context: ApiContext,
+  permissions: Permissions,
+  host: string,
+): Promise<RequestSubject> {
+  const visible = await visibleSubjects(context, permissions)
+  const found = visible.find((each) => each.kind === 'host' && each.host === host)
+  if (found !== undefined) return found
+  throw new JangadaError('JGD_NOT_FOUND', 'no service has this host name', {
+    hint: '"jangada hosts" lists them',
+  })
+}
+
+function unitScope(name: string): UsageScope {
   const parsed = parseUnitName(name)
   if (parsed.ok) return { kind: 'unit', name }
   throw new JangadaError('JGD_BAD_REQUEST', `the name of the unit is not valid: ${parsed.reason}`)
@@ -191,7 +316,7 @@ async function visibleMachines(
 export async function requireMayReadHistory(
   { store }: Pick<ApiContext, 'store'>,
   permissions: Permissions,
-  scope: HistoryScope,
+  scope: UsageScope,
 ): Promise<void> {
   const { limits } = permissions
   if (limits === undefined) return

@@ -387,6 +387,12 @@ export interface AutoscalerRow {
   cpu?: UsageTarget
   /** The target for the mean usage per instance. */
   memory?: UsageTarget
+  /**
+   * The target per instance for the requests a second to its host names.
+   * @min 0.001
+   * @max 9007199254740992
+   */
+  requests?: number
   url?: {
     /**
      * The scheme, host and port of the URL.
@@ -435,6 +441,12 @@ export interface AutoscalerSettings {
   cpu?: UsageTarget
   /** The target for the mean usage per instance. */
   memory?: UsageTarget
+  /**
+   * The target per instance for the requests a second to its host names.
+   * @min 0.001
+   * @max 9007199254740992
+   */
+  requests?: number
   url?: {
     /**
      * An http or https URL. It may contain a user and a password.
@@ -1515,6 +1527,40 @@ export interface HistoryRow {
   }
 }
 
+/** One route of a host name. */
+export interface HostRow {
+  /** The host name. */
+  host: string
+  /** The prefix of the paths; `/` for the whole name. */
+  path: string
+  /** Where clients reach it. */
+  url: string
+  /** The project that owns the name. */
+  project?: string
+  /** The services whose files have the route. */
+  services: readonly string[]
+  /** Where the proxy sends clients. Such a route needs no container. */
+  redirect?: string
+  /** The number of containers that get its requests. */
+  ready: number
+  /** `down`: no container or no proxy is ready. `starting`: the same during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. */
+  state: 'up' | 'starting' | 'stopped' | 'down'
+  /** Why it is `down` or `starting`: the first cause, such as a database. */
+  cause?: string
+  /** The command that tells more about the cause. */
+  next?: string
+  certificate: CertificateState
+}
+
+/** The host names of the cluster. */
+export interface HostsResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  hosts: readonly HostRow[]
+}
+
 /** A machine that stores a system image. */
 export interface ImageNodeRow {
   /** The id of the machine: 32 hex digits. */
@@ -2167,7 +2213,7 @@ export interface LogLine {
   kind: 'line'
   /** When the line was printed: ms since 1970 on its machine, with a fraction. */
   atMs: number
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit: string
   /** The id of the machine. */
   machine: string
@@ -2182,7 +2228,7 @@ export interface LogLine {
 export interface LogLines {
   kind: 'lines'
   origins: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The id of the machine. */
     machine: string
@@ -2204,7 +2250,7 @@ export interface LogNotice {
   code: 'missing' | 'resumed' | 'started' | 'ended' | 'waiting'
   /** A sentence for people. */
   message: string
-  /** The name of the unit. */
+  /** The name of the unit, or the URL of an access log. */
   unit?: string
 }
 
@@ -2215,7 +2261,7 @@ export interface LogStart {
   kind: 'start'
   /** Where the units are placed now. Lines may also come from other machines. */
   placements: readonly {
-    /** The name of the unit. */
+    /** The name of the unit, or the URL of an access log. */
     unit: string
     /** The name of the machine. */
     machineName: string
@@ -2523,7 +2569,7 @@ export interface MembersResponse {
 
 /** The result of one metric. */
 export interface MetricReading {
-  metric: 'cpu' | 'memory' | 'url'
+  metric: 'cpu' | 'memory' | 'requests' | 'url'
   /** The target per instance: CPU cores, bytes, or an amount of the URL metric. */
   target: number
   /** Null without data. */
@@ -2543,7 +2589,7 @@ export interface MetricsHistoryResponse {
   startMs: number
   /** The time between two points. A point is the mean of its step. */
   stepMs: number
-  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. */
+  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. A history of requests has only requestsPerSecond, status2xxPerSecond, status3xxPerSecond, status4xxPerSecond, status5xxPerSecond, latencyP50Ms, latencyP95Ms. */
   series: Record<string, readonly (number | null)[]>
 }
 
@@ -3033,8 +3079,20 @@ export interface ProjectRow {
       kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       awaited?: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      lostMachine?: string
       /** @maxLength 1024 */
       reason: string
+    }
+    /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+    progress?: {
+      /** @min 0 */
+      sinceMs: number
+      /** @min 0 */
+      deadlineMs: number
+      isStalled: boolean
+      /** @min 0 */
+      mostReady: number
     }
     /**
      * The digest of the image of the current revision, once it has recorded one.
@@ -3625,6 +3683,34 @@ export interface RenewalResponse {
   certificatePem: string
 }
 
+/** The requests of the last minute. */
+export interface RequestsResponse {
+  /** Empty without a leader, or if no proxy has been measured. */
+  requests: readonly RequestsRow[]
+}
+
+/** The mean rates of a host name or a service. */
+export interface RequestsRow {
+  /** A host name also counts the proxy's own responses. */
+  kind: 'host' | 'service'
+  /** The host name or the service. */
+  name: string
+  /** All responses. */
+  requestsPerSecond: number
+  /** Successes. */
+  status2xxPerSecond: number
+  /** Redirects. */
+  status3xxPerSecond: number
+  /** Client errors. */
+  status4xxPerSecond: number
+  /** Server errors. */
+  status5xxPerSecond: number
+  /** An estimate of the median; null without requests. */
+  latencyP50Ms: number | null
+  /** The same for the 95th percentile. */
+  latencyP95Ms: number | null
+}
+
 export interface ReserveDhcpLeaseRequest {
   /**
    * Defaults to the client's current address.
@@ -3791,6 +3877,23 @@ export interface RunTransactionRequest {
   }[]
 }
 
+/** Work that is in progress. */
+export interface RunningOperation {
+  /** For example `the drain of n2`. */
+  title: string
+  /** When it began. In Unix milliseconds. */
+  sinceMs: number
+  /** It has made no progress for so long that an alert fires. */
+  isStalled: boolean
+  /** The command that tells more. */
+  next: string
+}
+
+/** The work that is in progress. */
+export interface RunningOperations {
+  operations: readonly RunningOperation[]
+}
+
 /** A schedule with its next and last run. */
 export interface Schedule {
   /** The name of the schedule. Its jobs are named `NAME-TIME`. */
@@ -3947,8 +4050,20 @@ export interface ServiceRow {
     kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
     /** @maxLength 1024 */
     awaited?: string
+    /** @pattern ^[0-9a-f]{32}$ */
+    lostMachine?: string
     /** @maxLength 1024 */
     reason: string
+  }
+  /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+  progress?: {
+    /** @min 0 */
+    sinceMs: number
+    /** @min 0 */
+    deadlineMs: number
+    isStalled: boolean
+    /** @min 0 */
+    mostReady: number
   }
   /**
    * The digest of the image of the current revision, once it has recorded one.
@@ -4199,8 +4314,20 @@ export interface ServicesResponse {
       kind: 'start' | 'rollout' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       awaited?: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      lostMachine?: string
       /** @maxLength 1024 */
       reason: string
+    }
+    /** Since when it is `progressing`, and when it counts as stalled unless it advances, in Unix milliseconds. */
+    progress?: {
+      /** @min 0 */
+      sinceMs: number
+      /** @min 0 */
+      deadlineMs: number
+      isStalled: boolean
+      /** @min 0 */
+      mostReady: number
     }
     /**
      * The digest of the image of the current revision, once it has recorded one.
@@ -5898,6 +6025,51 @@ export abstract class Operations {
     })
   }
 
+  /** The requests for a host name since it has its owner, for up to one day. */
+  getHostRequests(
+    host: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/hosts/${encodeURIComponent(host)}/requests/history`,
+      query,
+    })
+  }
+
+  /** The requests that the proxies have passed to a service, for up to one day. */
+  getServiceRequests(
+    name: string,
+    query?: Loose<{
+      /**
+       * How far the series reach back.
+       * @min 1
+       * @max 86400
+       * @default 3600
+       */
+      rangeSeconds?: number
+    }>,
+  ): Promise<MetricsHistoryResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/services/${encodeURIComponent(name)}/requests/history`,
+      query,
+    })
+  }
+
+  /** The rate, status classes and latency of each host name and its services. */
+  listRequests(): Promise<RequestsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/requests` })
+  }
+
   /** The latest CPU and memory usage of every ready machine. */
   listMachineLoads(): Promise<MachineLoadsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/metrics/loads` })
@@ -6463,7 +6635,7 @@ export abstract class Operations {
   readLogs(
     query: Loose<{
       /**
-       * The full name of a unit, or a shell pattern such as `web-*`. It may be repeated.
+       * The full name of a unit, a shell pattern such as `web-*`, or `https://HOST` for the access log of a host name. It may be repeated.
        * @maxItems 256
        * @minItems 1
        */
@@ -7217,6 +7389,16 @@ export abstract class Operations {
   /** Replaces the CA, unless its previous rotation is still in progress. */
   rotateCa(body?: Loose<RotateCaRequest>): Promise<CaRotated> {
     return this.requestJson({ method: 'POST', path: `/v1/ca/rotation`, body })
+  }
+
+  /** Lists the routes of host names, with their states and certificates. */
+  listHosts(): Promise<HostsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/hosts` })
+  }
+
+  /** Lists the drains, moves, backups, reboots and upgrades that are in progress. */
+  listOperations(): Promise<RunningOperations> {
+    return this.requestJson({ method: 'GET', path: `/v1/operations` })
   }
 
   /** Lists the certificates, and the state of each host name. */
