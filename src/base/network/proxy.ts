@@ -20,6 +20,10 @@ export const isProxyUnit = (unit: string): boolean => serviceOf(unit) === proxyS
 /** Every node answers the CA's HTTP-01 challenges below this path, on its plain HTTP port. */
 export const acmeChallengePath = '/.well-known/acme-challenge/'
 
+/** A shell must not expand a wildcard. */
+export const renewCommand = (host: string): string =>
+  `jangada secret certificate renew ${host.startsWith('*') ? `'${host}'` : host}`
+
 export interface ProxySettings {
   readonly image: string
   readonly ports: { readonly http: number; readonly https: number }

@@ -1,5 +1,6 @@
 /** The alert rules about the quorum, floating addresses and certificates. */
 import { statusOf } from '../../base/machines/status.ts'
+import { renewCommand } from '../../base/network/proxy.ts'
 import { legoSecrets } from '../../base/network/lego.ts'
 import { dayOf, listNames } from '../../base/text/text.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -166,7 +167,7 @@ export const certificateOrderFailing: AlertRule = {
         summary: 'the orders of a certificate keep failing',
         description:
           `The last order for ${host} failed: ${attempts.failures.cause}. Next: check ${check}, ` +
-          `then run: jangada secret certificate renew ${host}`,
+          `then run: ${renewCommand(host)}`,
       }
     }
   },

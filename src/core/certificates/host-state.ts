@@ -6,6 +6,7 @@ import type {
   CertificateRecord,
 } from '../records/schemas/certificate.ts'
 import { chooseCertificates, isPublicName, isUploaded } from './coverage.ts'
+import { renewCommand } from '../../base/network/proxy.ts'
 import type { DnsChallengeSettings } from '../../base/network/lego.ts'
 import { dayOf } from '../../base/text/text.ts'
 
@@ -106,7 +107,7 @@ export function certificateStateOf(
   const isOrdering = order !== undefined || attempts?.isRequested === true
   const failure =
     attempts?.failures &&
-    `the last order failed: ${attempts.failures.cause}. Next: fix the cause, then wait or run: jangada secret certificate renew ${host}`
+    `the last order failed: ${attempts.failures.cause}. Next: fix the cause, then wait or run: ${renewCommand(host)}`
   if (certificate !== undefined) {
     const { notAfterMs } = certificate
     const state = nowMs < notAfterMs ? 'valid' : 'expired'
