@@ -151,7 +151,8 @@ const operations: readonly Story[] = [
         retriesUntilSuccess: true,
       },
     },
-    cleanUp: 'jangada cluster set acme-directory= acme-email= acme-dns= acme-dns-domains= acme-dns-resolvers=; jangada secret rm jangada-acme-dns',
+    cleanUp:
+      'jangada cluster set acme-directory= acme-email= acme-dns= acme-dns-domains= acme-dns-resolvers=; jangada secret rm jangada-acme-dns',
   },
   {
     page: 'docs/how-to/secrets.md',

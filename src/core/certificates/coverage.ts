@@ -47,14 +47,19 @@ export function chooseCertificates(all: readonly CertificateRecord[]): Certifica
  * An upload with the value of `isExpired` that it needs now. The leader stores it, so that all proxies choose alike
  * without a clock. It also takes back what a wrong clock has caused.
  */
-export function findExpiryChange(all: readonly CertificateRecord[], nowMs: number): CertificateRecord | undefined {
+export function findExpiryChange(
+  all: readonly CertificateRecord[],
+  nowMs: number,
+): CertificateRecord | undefined {
   const uploads = all.filter(isUploaded)
   const valid = uploads.filter(({ notAfterMs }) => nowMs < notAfterMs)
   const mistaken = valid.find(({ isExpired }) => isExpired)
   if (mistaken !== undefined) return { ...mistaken, isExpired: false }
   const validNames = new Set(valid.flatMap(({ names }) => names))
-  const expired = uploads.find(({ names, notAfterMs, isExpired }) =>
-    !isExpired && notAfterMs <= nowMs && names.some((name) => validNames.has(wildcardOver(name))))
+  const expired = uploads.find(
+    ({ names, notAfterMs, isExpired }) =>
+      !isExpired && notAfterMs <= nowMs && names.some((name) => validNames.has(wildcardOver(name))),
+  )
   return expired && { ...expired, isExpired: true }
 }
 
@@ -88,7 +93,8 @@ class ServedNames {
       const above = this.#byName.get(wildcardOver(name))
       if (above !== undefined && above.sortKey > sortKey) return above.certificate
       // It has expired, before the wildcard came or since, and its exact name would win.
-      if (above !== undefined && (isExpired || above.certificate.storedMs > notAfterMs)) return above.certificate
+      if (above !== undefined && (isExpired || above.certificate.storedMs > notAfterMs))
+        return above.certificate
       const below = this.#lowestBelow.get(name)
       if (below !== undefined && below.sortKey < sortKey) return below.certificate
     }

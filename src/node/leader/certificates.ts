@@ -194,7 +194,10 @@ export class CertificateController {
     const changed = nowMs === undefined ? undefined : findExpiryChange(view.values, nowMs)
     if (changed === undefined) return
     const { name } = changed
-    await this.#commit([unchanged(certificates.key(name), view.get(name))], [certificates.put(changed, name)])
+    await this.#commit(
+      [unchanged(certificates.key(name), view.get(name))],
+      [certificates.put(changed, name)],
+    )
   }
 
   async #removeUnneededJob(): Promise<void> {

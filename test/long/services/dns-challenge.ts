@@ -57,7 +57,8 @@ await sh(
 )
 
 // lego asks the machine's resolver for the addresses of the zone's servers.
-for (const host of clusterHosts) await sh(host, `rm -f /etc/resolv.conf; echo nameserver ${nameServer} >/etc/resolv.conf`)
+for (const host of clusterHosts)
+  await sh(host, `rm -f /etc/resolv.conf; echo nameserver ${nameServer} >/etc/resolv.conf`)
 await bringUpCluster(rack, { clusterHosts })
 await usePebble(rack, ['-dnsserver', `${nameServer}:53`])
 await importProxyImage(rack)

@@ -61,7 +61,8 @@ t.test('no host name falls back to an expired certificate', async (t) => {
   const servedAfter = async (stepMs: number) => {
     for (const machine of cluster.machines) machine.stepWallClock(stepMs)
     await cluster.runFor(16_000)
-    return (await request<CertificateList>(cluster, 'GET', '/v1/certificates')).hosts[0]?.certificate
+    return (await request<CertificateList>(cluster, 'GET', '/v1/certificates')).hosts[0]
+      ?.certificate
   }
   t.equal(await servedAfter(2 * dayMs), '*.a.test', 'also if the old one expires only later')
   t.equal(await servedAfter(-2 * dayMs), 'www.a.test', 'and a wrong clock does no lasting harm')

@@ -940,7 +940,7 @@ export interface CertificateList {
     host: string
     /** The name of its certificate. */
     certificate?: string
-    /** `none`: the cluster does not order one. `waiting`: it will, when a proxy is ready. `valid` also holds during a renewal. */
+    /** `none`: the cluster does not order one. `waiting`: it will, when a proxy is ready or its turn comes. `valid` also holds during a renewal. */
     state: 'none' | 'waiting' | 'ordering' | 'failed' | 'valid' | 'expired'
     /** The state in words, with the cause of a failure. */
     message: string
@@ -966,7 +966,7 @@ export interface CertificateRow {
 }
 
 export interface CertificateState {
-  /** `none`: the cluster does not order one. `waiting`: it will, when a proxy is ready. `valid` also holds during a renewal. */
+  /** `none`: the cluster does not order one. `waiting`: it will, when a proxy is ready or its turn comes. `valid` also holds during a renewal. */
   state: 'none' | 'waiting' | 'ordering' | 'failed' | 'valid' | 'expired'
   /** The state in words, with the cause of a failure. */
   message: string
