@@ -80,6 +80,7 @@ export interface ClusterFacts {
   readonly tokens: readonly TokenRecord[]
   readonly hosts: readonly {
     readonly host: string
+    readonly challenge?: 'http' | 'dns'
     readonly certificate: Pick<CertificateRecord, 'name' | 'notBeforeMs' | 'notAfterMs'> | undefined
     readonly attempts: Pick<AcmeAttemptsRecord, 'failures'> | undefined
   }[]

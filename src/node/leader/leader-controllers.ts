@@ -36,6 +36,7 @@ import { EndedUnits } from './units/ended-units.ts'
 import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
+import type { Blobs } from '../blobs/blobs.ts'
 import type { Send } from '../alerts/send.ts'
 import { AlertController } from './alerts/alert-controller.ts'
 import { Deliveries } from './alerts/deliveries.ts'
@@ -69,6 +70,7 @@ export interface LeaderControllersOptions
   readonly autoscaling: Autoscaling
   readonly metricsHistory: AlertSources['metricsHistory']
   readonly certificates: CertificatePorts
+  readonly blobs: Pick<Blobs, 'read' | 'findOnlyOn'>
   readonly jobs: Jobs
   readonly send: Send
   /** The calls that switch machines on and off. */
@@ -192,7 +194,7 @@ export class LeaderControllers {
       model,
     )
     const certificates = new CertificateController(
-      { ...context, ...options.certificates },
+      { ...context, ...options.certificates, blobs, placement, clocks },
       leaderTerm,
     )
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)

@@ -46,6 +46,8 @@ export const certificateSchema = Type.Object({
   notBeforeMs: Type.Number(),
   notAfterMs: Type.Number(),
   storedMs: timeMs,
+  /** The leader has seen this upload expire below a valid wildcard: see `findExpiryChange`. */
+  isExpired: Type.Optional(Type.Boolean()),
   /** The chain, which begins with the certificate itself. */
   certificatePem: Type.String({ maxLength: pemMax }),
   sealed,
@@ -69,7 +71,8 @@ export const acmeOrderSchema = Type.Object({
   v: version,
   host: text,
   directory: text,
-  url: text,
+  /** Absent with the DNS challenge, where only lego's job talks to the CA. */
+  url: Type.Optional(text),
   /** The response to the HTTP-01 challenge: its token, a dot, and the thumbprint of the account's key. */
   keyAuthorization: Type.Optional(text),
   startedMs: timeMs,
