@@ -6,6 +6,7 @@ import path from 'node:path'
 import { repository } from './pages.ts'
 import { programStories } from './program-stories.ts'
 import { firstUnits, gettingStarted, volumeArchives } from './quick-stories.ts'
+import { shopStories } from './shop-stories.ts'
 import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
@@ -283,57 +284,6 @@ const autoscaling: readonly Story[] = [
   },
 ]
 
-/** Shell functions that use the shop from a machine of the cluster. `sold` prints the orders of the first product. */
-const shopClient = `shop() { curl -sSk -m 30 --resolve shop.example.com:443:10.77.0.50 "https://shop.example.com$@"; }
-  sold() { shop / | sed -n 's/.*<p>\\([0-9]*\\) sold.*/\\1/p' | sed -n 1p; }
-  has_sold() { [ "$(sold)" = "$1" ]; }`
-
-/** Orders a product again and again until the file `updated` exists, and records each status. */
-const startOrdering = `(until [ -e updated ]; do
-    shop /products/1/orders -X POST -w '%{http_code}\\n' || true; sleep 0.2
-  done >statuses 2>&1; touch ordered) &`
-
-const everyOrderIsStored = `touch updated; eventually test -e ordered
-  sort statuses | uniq -c; [ "$(sort -u statuses)" = 303 ]
-  orders=$((1 + $(wc -l <statuses))); has_sold $orders`
-
-/** Its first statement must be undone too. */
-const failedMigrationChangesNothing = `echo 'DELETE FROM orders; SELECT missing' >web/migrations/003-wrong.sql
-  if jangada compose up >up.output 2>&1; then exit 1; fi
-  cat up.output; jangada compose history | grep 'automatic rollback'
-  has_sold $orders; rm web/migrations/003-wrong.sql`
-
-/** The cluster's CA is Pebble, whose root no client trusts. The client n4 is outside the cluster. */
-const production: readonly Story[] = [
-  {
-    page: 'docs/how-to/production.md',
-    prepare: shopClient,
-    steps: {
-      'jangada compose up': {
-        prints: /^no failover for db: volume shop_db .*\nweb: https:\/\/shop.example.com \(/m,
-      },
-      'jangada secret': { prints: /shop.example.com .* valid until/, retriesUntilSuccess: true },
-      curl: {
-        on: 'n4',
-        replace: { curl: 'curl -k' },
-        prints: /Coconut[^]*0 sold/,
-        retriesUntilSuccess: true,
-      },
-      'curl -X POST': { on: 'n4', replace: { curl: 'curl -k' } },
-      patch: { before: 'has_sold 1' },
-      'jangada compose up      # builds': {
-        before: startOrdering,
-        after: `${everyOrderIsStored}; shop / | grep 'From Ceará'; ${failedMigrationChangesNothing}`,
-      },
-      // The story of `docs/how-to/backup.md` has an S3 server.
-      'jangada backup add': { replace: { 's3://shop-backups': '/srv/backups <<<secret' } },
-      'jangada backup run': { after: 'jangada backup ls | grep complete' },
-      'jangada compose exec': { before: 'eventually has_sold $orders', after: 'has_sold 0' },
-      'jangada backup restore': { after: 'eventually has_sold $orders' },
-    },
-  },
-]
-
 const standbyCopies: readonly Story[] = [
   volumeArchives,
   {
@@ -393,7 +343,7 @@ export const longStories = {
   standbyCopies,
   failover,
   backup,
-  production,
+  ...shopStories,
   fleet,
   jobs,
   autoscaling,

@@ -103,7 +103,11 @@ export function prepareDirectory(page: string): string {
   }
   // Otherwise curl exits with 0 after an HTTP error.
   writeFileSync(path.join(directory, '.curlrc'), 'fail\n')
-  for (const [name, text] of readPage(page).files) writeFileSync(path.join(directory, name), text)
+  for (const [name, text] of readPage(page).files) {
+    const file = path.join(directory, name)
+    mkdirSync(path.dirname(file), { recursive: true })
+    writeFileSync(file, text)
+  }
   return directory
 }
 
@@ -149,7 +153,7 @@ async function runOnComputer([program = '', ...args]: readonly string[], timeout
   return { code: child.exitCode ?? 1, timedOut: child.killed }
 }
 
-const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
+export const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`
 
 function scriptOf(
   { text }: Command,

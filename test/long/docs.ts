@@ -27,7 +27,7 @@ import { makeEmptyDisk, run } from '../support/empty-disk.ts'
 import { buildClient, buildDeb, uninstall } from '../support/release-packages.ts'
 import { deriveImage } from './machines/derived-image.ts'
 import { buildExampleImage, loadStandIns, prepareStandIns } from './stand-ins/table.ts'
-import { startShopRack } from './machines/shop-rack.ts'
+import { startShopRack, startSmallShopRack } from './machines/shop-rack.ts'
 import { prepareS3, prepareSftp } from '../support/backup-servers.ts'
 
 const commandMsMax = 900_000
@@ -122,6 +122,16 @@ async function postgresql(t: Test): Promise<void> {
 async function production(t: Test): Promise<void> {
   const rack = await startShopRack(t)
   await runStories(t, longStories.production, rack)
+}
+
+async function recipes(t: Test): Promise<void> {
+  const directory = prepareDirectory('docs/how-to/github-actions.md')
+  symlinkSync(await debianPrograms(['docker-registry']), path.join(directory, 'registry'))
+  await buildClient(directory)
+  const rack = await startSmallShopRack(t)
+  await runStories(t, longStories.staging, rack)
+  await runStories(t, longStories.githubActions, rack)
+  await runStories(t, longStories.databasePassword, rack)
 }
 
 async function volumes(t: Test): Promise<void> {
@@ -239,6 +249,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
     runStories(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
   production,
+  recipes,
   volumes,
   backup,
   fleet,

@@ -28,6 +28,13 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'One address, HTTPS, and updates that fail no request',
     ),
     page('updates', 'Update and roll back', 'Rolling updates, canaries, new images, rollbacks'),
+    page('staging', 'Staging', 'Run a second copy beside production'),
+    page('github-actions', 'Deploy from GitHub Actions', 'A workflow with a token for one project'),
+    page(
+      'database-password',
+      "Change a database's password",
+      'An order of steps that fails no request',
+    ),
     page('secrets', 'Secrets and registries', 'Give passwords to containers; pull private images'),
     page('certificates', 'Certificates', 'HTTPS for host names, from ACME or uploaded'),
     page('volumes', 'Keep data', 'Volumes, host paths and data disks'),

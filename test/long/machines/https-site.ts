@@ -16,12 +16,12 @@ const repository = path.join(import.meta.dirname, '../../..')
 const slowly = { timeoutMs: 900_000 }
 
 /** Gives each machine an image with conda-forge's Traefik, and makes it the cluster's `proxy-image`. */
-export async function importProxyImage(rack: Rack): Promise<void> {
+export async function importProxyImage(rack: Rack, hosts = clusterHosts): Promise<void> {
   const directory = await installTraefik()
   // conda-forge's build needs a loader.
   const script = `cd $(mktemp -d); mkdir bin; cp $(command -v busybox) bin; ln -s busybox bin/sh; ln -s busybox bin/wget
     tar -ch bin -C / $(ldd /bin/sh | grep -o '/[^ ]*' | cut -c2-) -C ${directory} traefik | docker import -c 'ENTRYPOINT ["/traefik"]' - ${testedProxyImage}`
-  await Promise.all(clusterHosts.map((host) => rack.sh(host, ['sh', '-ec', script], slowly)))
+  await Promise.all(hosts.map((host) => rack.sh(host, ['sh', '-ec', script], slowly)))
   await rack.sh('n1', ['jangada', 'cluster', 'set', `proxy-image=${testedProxyImage}`])
 }
 

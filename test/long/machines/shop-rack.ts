@@ -20,3 +20,14 @@ export async function startShopRack(t: Test): Promise<Rack> {
   await usePebble(rack)
   return rack
 }
+
+/** n1 alone is the cluster, at the floating address 10.77.0.50, without a CA. n2 can build the shop's image too. */
+export async function startSmallShopRack(t: Test): Promise<Rack> {
+  await prepareStandIns(['postgres:17', 'node:24-alpine'], (what) => t.comment(what))
+  const rack = await startRack(t, { hosts: 2, cluster: { clusterHosts: ['n1'] } })
+  await loadStandIns(rack, ['postgres:17'], ['n1'])
+  await loadStandIns(rack, ['node:24-alpine'])
+  await importProxyImage(rack, ['n1'])
+  await rack.sh('n1', ['jangada', 'address', 'add', '10.77.0.50'])
+  return rack
+}

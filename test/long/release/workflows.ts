@@ -7,6 +7,7 @@ import { globSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
 import { runOrThrow } from '../../../rack/processes/processes.ts'
+import { readPage } from '../../docs/pages.ts'
 import { condaPrefix } from '../../support/conda.ts'
 
 t.setTimeout(1_200_000)
@@ -22,6 +23,11 @@ await t.test('actionlint accepts the workflows', async (t) => {
   const workflows = filesIn('workflows/*.yml')
   t.ok(workflows.length > 0)
   t.equal(await runOrThrow([actionlint, `-shellcheck=${shellcheck}`, ...workflows]), '')
+})
+
+await t.test('actionlint accepts the workflow of the guide', async (t) => {
+  const input = readPage('docs/how-to/github-actions.md').files.get('.github/workflows/deploy.yml')!
+  t.equal(await runOrThrow([actionlint, `-shellcheck=${shellcheck}`, '-'], { input }), '')
 })
 
 await t.test('ShellCheck accepts the scripts that they call', async (t) => {
