@@ -7,7 +7,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'node:tls'
+import { accessLogFile } from '../../src/core/proxy/access-log.ts'
 import {
+  healthAddress,
   proxyUnitFile,
   routesFile,
   type RoutesInput,
@@ -16,6 +18,7 @@ import {
 import { proxySettingsOf } from '../../src/core/records/settings.ts'
 import { nodeCrypto } from '../../src/platform/crypto/crypto.ts'
 import { condaPrefix } from './conda.ts'
+import type { ProxySettings } from '../../src/base/network/proxy.ts'
 
 /** The newest one on conda-forge, which is older than the default of `proxy-image`. */
 const version = '3.7.1'
@@ -42,15 +45,22 @@ async function freePort(): Promise<number> {
 }
 
 /** Runs Traefik on the loopback address, with the options of the cluster's proxy. */
-export async function startTraefik() {
+export async function startTraefik(settings: Partial<ProxySettings> = {}) {
   const directory = mkdtempSync(path.join(tmpdir(), 'traefik-'))
   const file = path.join(directory, routesFile.name)
   const port = await freePort()
-  const unitFile = proxyUnitFile({ ...proxySettingsOf(undefined), image: testedProxyImage })
+  const privateAddress = `127.0.0.1:${await freePort()}`
+  const unitFile = proxyUnitFile({
+    ...proxySettingsOf(undefined),
+    image: testedProxyImage,
+    ...settings,
+  })
   const options = unitFile
     .slice(unitFile.indexOf(testedProxyImage))
     .replace(routesFile.directory, directory)
+    .replace(accessLogFile.directory, directory)
     .replace('address=:8443', `address=127.0.0.1:${port}`)
+    .replace(`address=${healthAddress}`, `address=${privateAddress}`)
     .replaceAll(/address=\S*:808\d\b/g, 'address=127.0.0.1:0')
     .match(/--\S+/g)
   writeFileSync(file, '{}')
@@ -88,5 +98,8 @@ export async function startTraefik() {
     rmSync(directory, { recursive: true })
   }
 
-  return { pid: child.pid, ask, load, stop }
+  const metrics = async (): Promise<string> =>
+    (await fetch(`http://${privateAddress}/metrics`)).text()
+
+  return { pid: child.pid, metrics, port, ask, load, stop }
 }

@@ -46,6 +46,7 @@ export const restoredKinds: Readonly<
     k.crashes,
     k.events,
     k.hosts,
+    k.hostClaims,
     k.acmeAttempts,
     k.quotaAlarm,
     k.alerts,
