@@ -54,6 +54,7 @@ import { KnownMachines } from './cluster-state/known-machines.ts'
 import type { MachineSummary } from '../core/records/summaries.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
+import { unconfirmedCall } from './replica/withdrawal-messages.ts'
 import { forecastCall } from './leader/alerts/forecast.ts'
 import { explainCall } from './leader/placement/explanation.ts'
 import { quorumCall, type QuorumReport } from './leader/voters/quorum-report.ts'
@@ -362,6 +363,11 @@ export class ClusterCore {
       handle(
         forecastCall,
         ({ withLosses }) => this.#leaderControllers?.forecast(withLosses) ?? null,
+      ),
+      handle(
+        unconfirmedCall,
+        (addresses, { peer }) =>
+          this.#leaderControllers?.unconfirmed(peer.machineId, addresses) ?? null,
       ),
       handle(quorumCall, () => this.#ownQuorum()),
     ]

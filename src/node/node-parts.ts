@@ -37,6 +37,7 @@ import type { MachinePower } from './power/machine-power.ts'
 import type { SendWakeOnLanFrom } from './power/send-wake.ts'
 import type { OperatorCalls } from './replica/operator-calls.ts'
 import { reportCall } from './replica/report-messages.ts'
+import { addressesInUseCall, unconfirmedCall } from './replica/withdrawal-messages.ts'
 import type { MachineReboot } from './upgrade/machine-reboot.ts'
 import type { MachineUpgrade } from './upgrade/machine-upgrade.ts'
 import { VolumeClient } from './volumes/client.ts'
@@ -109,6 +110,7 @@ export function handlersOf(context: PartContext, parts: Parts): readonly Handler
     handle(bootsCall, () => ({ wallMs: clock.wallMs(), boots: boots() })),
     handle(wakeCall, wake),
     handle(probeAddressCall, ({ address }) => agent().floatingAddresses.findUser(address)),
+    handle(addressesInUseCall, (addresses) => agent().addressesInUse(addresses)),
     handle(usageCall, () => agent().usage.units()),
     handleStreaming(execCall, (request, _context, signal) => agent().exec.run(request, signal)),
     handle(execInputCall, (request) => agent().exec.input(request)),
@@ -168,6 +170,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
     jobReports: parts.jobs,
     heartbeats: core.heartbeatTransport(),
     sendReports: (voter, batch) => core.forwarder.call(voter, reportCall, batch),
+    askUnconfirmed: (addresses) => core.forwarder.callLeader(unconfirmedCall, addresses),
     machines: core.machines,
     address: () => core.address,
     memberId: () => core.memberId,

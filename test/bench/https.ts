@@ -1,4 +1,6 @@
 /** Counts the failed requests and closed websockets during rolling updates behind the cluster's proxy. */
+import { loadavg } from 'node:os'
+import type { Rack } from '../../rack/rack.ts'
 import {
   clusterHosts,
   deploy,
@@ -18,17 +20,27 @@ const updates = [
   ],
 ] as const
 
-/** Each kind of update is repeated until `requests` requests were sent, so that all of them meet an update. */
+/** Spreads busy processes over the hosts. They end with the rack, or after half an hour. */
+async function startLoad(rack: Rack, processes: number): Promise<void> {
+  for (const [at, host] of clusterHosts.entries()) {
+    const share = Math.floor((processes + at) / clusterHosts.length)
+    if (share > 0)
+      await rack.sh(host, ['systemd-run', 'stress-ng', '--cpu', String(share), '--timeout', '30m'])
+  }
+}
+
+/** Each kind of update is made `runs` times, beside `load` busy processes. */
 export function benchHttps(
-  { requests, rate }: { readonly requests: number; readonly rate: number },
+  { runs, rate, load }: Readonly<Record<'runs' | 'rate' | 'load', number>>,
   progress: Progress,
 ): Promise<Figure[]> {
   return withRack({ hosts: 4, clusterHosts }, async (rack) => {
     await startSite(rack)
+    await startLoad(rack, load)
     const figures: Figure[] = []
     for (const [name, versionOf] of updates) {
       const total = { requests: 0, 'failed requests': 0, 'closed websockets of another host': 0 }
-      for (let run = 0; total.requests < requests; run += 1) {
+      for (let run = 0; run < runs; run += 1) {
         const report = await underTraffic(rack, { rate }, () =>
           deploy(rack, 'shop', versionOf(run)),
         )
@@ -48,6 +60,10 @@ export function benchHttps(
           samples: [value],
         })
     }
-    return figures
+    const value = Math.round(loadavg()[0] ?? 0)
+    return [
+      ...figures,
+      { name: 'load average at the end', unit: '', value, goal: Infinity, samples: [value] },
+    ]
   })
 }

@@ -199,7 +199,11 @@ const ports = defineBenchmark({
 })
 
 const https = defineBenchmark({
-  sizes: { requests: { full: 10_000, smoke: 1 }, rate: { full: 200, smoke: 50 } },
+  sizes: {
+    runs: { full: 5, smoke: 1 },
+    rate: { full: 200, smoke: 50 },
+    load: { full: 25, smoke: 0 },
+  },
   async run(options, progress) {
     const { benchHttps } = await import('./https.ts')
     return resultFromFigures(await benchHttps(options, progress))

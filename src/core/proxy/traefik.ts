@@ -2,6 +2,7 @@
  * Everything that is specific to Traefik: the unit file of the managed proxy, and the file with its routes.
  * `docs/decisions/network.md` has the reasons for the options.
  */
+import { fnv1a } from '../../base/encoding/fnv.ts'
 import {
   acmeChallengePath,
   isOwnedBy,
@@ -131,7 +132,12 @@ const serviceWith = (backends: readonly string[], passHostHeader = true) => ({
 export function routesText(input: RoutesInput): string {
   const routers: Record<string, object> = {
     // So the proxy is healthy only when it has read this file.
-    own_ping: { entryPoints: ['health'], rule: 'Path(`/ping`)', service: 'ping@internal' },
+    own_ping: {
+      entryPoints: ['health'],
+      rule: 'Path(`/ping`)',
+      service: 'ping@internal',
+      middlewares: ['own_etag'],
+    },
     own_metrics: {
       entryPoints: ['health'],
       rule: 'Path(`/metrics`)',
@@ -151,6 +157,7 @@ export function routesText(input: RoutesInput): string {
     services[host] = serviceWith(backends)
   }
   const middlewares = {
+    own_etag: { headers: { customResponseHeaders: { ETag: targetsOf(input).etag } } },
     // Traefik 3.7.1 replaces a client's X-Forwarded-For and X-Real-Ip, but passes on its Forwarded.
     headers: { headers: { customRequestHeaders: { Forwarded: '' } } },
     // Only while nothing of the request was sent.
@@ -158,6 +165,13 @@ export function routesText(input: RoutesInput): string {
   }
   const http = { routers, services, middlewares }
   return JSON.stringify({ http, tls: tlsOf(input) }, undefined, 1)
+}
+
+/** The containers to which these routes may lead. A proxy that serves the routes answers `/ping` with `etag`. */
+export function targetsOf({ endpoints }: Pick<RoutesInput, 'endpoints'>) {
+  const targets = endpoints.filter(({ isReady, hosts }) => isReady && hosts !== undefined)
+  const addresses = targets.map(({ address }) => address).toSorted()
+  return { addresses, etag: `"${fnv1a(addresses.join())}"` }
 }
 
 /** Traefik refuses an empty section. */

@@ -29,6 +29,7 @@ import type { AgentBlobs } from './resources/blobs.ts'
 import type { UnitSecretsOptions } from './resources/secrets.ts'
 import type { NameService } from './overlay/name-service.ts'
 import type { ProxyRoutesOptions } from './overlay/proxy-routes.ts'
+import type { WithdrawalsOptions } from './overlay/withdrawals.ts'
 import type { VolumeStore } from '../../ports/engine/volume-store.ts'
 import type { VolumeAgent } from '../volumes/volume-agent.ts'
 import type { ReportLoopOptions } from './status/report-loop.ts'
@@ -106,6 +107,7 @@ export interface AgentOptions
   readonly certificateExpiresMs?: () => number
   readonly heartbeats: HeartbeatTransport
   readonly sendReports: ReportLoopOptions['sendReports']
+  readonly askUnconfirmed: WithdrawalsOptions['askUnconfirmed']
   /** Asks the voters for a secret of a unit. */
   readonly fetchSecret: UnitSecretsOptions['fetchSecret']
   readonly secretFiles: SecretFiles

@@ -273,6 +273,9 @@ export class Agent {
     }
   }
 
+  readonly addressesInUse = (addresses: readonly string[]) =>
+    this.#resources.addresses.inUse(addresses)
+
   get localProxies(): LocalProxies {
     return this.#resources.addresses.localProxies
   }

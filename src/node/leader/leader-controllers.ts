@@ -11,6 +11,7 @@ import type { Command } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { LeaderReportHandler } from '../replica/report-relay.ts'
+import { addressesInUseCall } from '../replica/withdrawal-messages.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import { CertificateController, type CertificatePorts } from './certificates.ts'
 import type { Controller, ControllerContext, LeaderTerm } from './context.ts'
@@ -82,6 +83,7 @@ export class LeaderControllers {
   #leases: LeaseController | undefined
   #voters: VotersController | undefined
   #placement: PlacementController | undefined
+  #overlay: OverlayController | undefined
   #alerts: AlertController | undefined
 
   constructor(options: LeaderControllersOptions) {
@@ -128,6 +130,9 @@ export class LeaderControllers {
 
   forecast = (withLosses: boolean) => this.#alerts?.forecast(withLosses)
 
+  unconfirmed = (machine: string, addresses: readonly string[]) =>
+    this.#overlay?.confirmations.unconfirmed(machine, addresses)
+
   handleApplied(command: Command): void {
     this.#leases?.handleApplied(command)
   }
@@ -137,6 +142,7 @@ export class LeaderControllers {
     this.#liveness = undefined
     this.#leases = undefined
     this.#voters = undefined
+    this.#overlay = undefined
   }
 
   /** Resolves when this member has applied an entry of its own term, or the term has ended. */
@@ -191,6 +197,9 @@ export class LeaderControllers {
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)
     const sources = { placement, quorum, certificates, forecast, model }
     this.#alerts = new AlertController(context, leaderTerm, sources)
+    this.#overlay = new OverlayController(context, leaderTerm, model, (machine, addresses) =>
+      askMachine(machine as MachineId, addressesInUseCall, addresses),
+    )
     this.#liveness = liveness
     this.#leases = leases
     this.#placement = placement
@@ -206,7 +215,7 @@ export class LeaderControllers {
       voters,
       new UpgradeController({ ...options, quorum, askBmc: options.power.askBmc }),
       floatingAddressController(context, leaderTerm),
-      new OverlayController(context, leaderTerm, model),
+      this.#overlay,
       rollout,
       new ProxyController(context, leaderTerm, model),
       { start: () => void model.follow({ ...context, signal: leaderTerm.signal }) },

@@ -174,7 +174,7 @@ export class AgentFixture {
     })
   }
 
-  #voterCalls(): Pick<AgentOptions, 'heartbeats' | 'sendReports'> {
+  #voterCalls(): Pick<AgentOptions, 'heartbeats' | 'sendReports' | 'askUnconfirmed'> {
     return {
       heartbeats: {
         targets: () => this.voters.map((machine): HeartbeatTarget => ({ machine })),
@@ -183,6 +183,7 @@ export class AgentFixture {
           return this.respondToHeartbeat(machine, heartbeat)
         },
       },
+      askUnconfirmed: async () => [],
       sendReports: async (_voter, { reports }) => {
         this.reports.push(...reports)
         return { term: 1 }

@@ -87,6 +87,7 @@ export const realAgent = (
     plainPort: 7380,
     secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),
     heartbeats: { targets: () => [], send: () => Promise.reject(new Error('no voter')) },
+    askUnconfirmed: async () => [],
     sendReports: () => Promise.reject(new Error('no voter')),
     memberId: () => 0,
     machines: new KnownMachines(),

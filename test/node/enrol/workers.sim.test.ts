@@ -262,6 +262,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'job.report',
     'logs.keep',
     'metrics.report',
+    'overlay.unconfirmed',
     'own-image.describe',
     'registry.open',
     'report.send',

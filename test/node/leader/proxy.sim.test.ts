@@ -202,7 +202,7 @@ t.test('a container leaves the routes before it stops, even while nft is slow', 
     listsStopped ||= proxies().some((each) => backendsOn(each, 'shop.test')!.length > length)
   })
   await cli('compose scale web=1')
-  await cluster.runFor(5000)
+  await cluster.runFor(20_000)
   resolve()
   t.same([containersOf(cluster, 'shop-web').length, listsStopped], [1, false])
 })

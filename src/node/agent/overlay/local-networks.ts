@@ -135,10 +135,11 @@ export class LocalNetworks {
     return applied && this.listedNetwork(name)?.endpoints.filter((e) => reachable.has(e.address))
   }
 
-  /** Whether the cluster's records have a container with this address. */
-  hasEndpointAt(address: string): boolean {
-    const isThere = (each: NetworkMember): boolean => each.address === address
-    return this.#followed.values().some(({ records }) => records.values.some(isThere))
+  /** The containers to which names and virtual addresses lead, or are about to. Undefined while unknown. */
+  addressesInUse(): ReadonlySet<string> | undefined {
+    if (!this.#hasApplied && this.#used.length > 0) return undefined
+    const applied = this.#applied.flatMap(({ endpoints }) => endpoints)
+    return new Set([...applied, ...this.recordedEndpoints()].map(({ address }) => address))
   }
 
   /** The containers on the followed networks, as the leader wrote them. */

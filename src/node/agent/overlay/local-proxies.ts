@@ -25,8 +25,14 @@ export interface LocalProxiesOptions {
 
 type Outcome =
   /** The body is empty unless the status is a success. */
-  | { readonly kind: 'response'; readonly status: number; readonly body: string }
-  | { readonly kind: 'failed'; readonly cause: string }
+  | {
+      readonly kind: 'response'
+      readonly status: number
+      readonly body: string
+      readonly etag: string | undefined
+    }
+  /** `isClosed`: the proxy takes no connection, as while it starts or stops. */
+  | { readonly kind: 'failed'; readonly cause: string; readonly isClosed?: boolean }
 
 type ProxyResponse = Outcome & { readonly containerId: string }
 
@@ -77,7 +83,12 @@ export class LocalProxies {
     const status = Number(/^ *HTTP\/1\.\d (\d{3})/.exec(printed.stderr)?.[1] ?? 0)
     // A truncated body must not be mistaken for the whole.
     if (status === 0 || (exitCode !== 0 && status < 400))
-      return { kind: 'failed', cause: `wget exited with ${exitCode}` }
-    return { kind: 'response', status, body: printed.stdout }
+      return {
+        kind: 'failed',
+        cause: `wget exited with ${exitCode}`,
+        isClosed: status === 0 && exitCode === 1,
+      }
+    const etag = /^ *etag: *(\S+)/im.exec(printed.stderr)?.[1]
+    return { kind: 'response', status, body: printed.stdout, etag }
   }
 }

@@ -105,6 +105,8 @@ export class MachineOverlay {
   #overlapping: ReadonlySet<string> = new Set()
   readonly #subnets = new RecordView(subnetSummaries, () => this.#peersChanged.request())
   readonly #backends = new RecordView(backends, () => this.#task.request())
+  /** Those in the kernel. Undefined while it may have the rules of the node's previous run. */
+  #appliedBackends: readonly BackendRecord[] | undefined
   readonly #probes: PeerProbes
   #probedPeers: readonly OverlayPeer[] | undefined
   #overlapCondition: ActiveCondition | undefined
@@ -164,9 +166,10 @@ export class MachineOverlay {
     return [failed, this.#probes.condition ?? unreachable, this.#overlapCondition ?? overlap]
   }
 
-  /** Whether the cluster's records have a backend with this address. */
-  hasBackendAt(address: string): boolean {
-    return this.#backends.values.some((each) => each.address === address)
+  /** The containers to which service ports lead, or are about to. Undefined while unknown. */
+  addressesInUse(): ReadonlySet<string> | undefined {
+    if (this.#appliedBackends === undefined) return undefined
+    return new Set([...this.#appliedBackends, ...this.backends].map(({ address }) => address))
   }
 
   get backends(): readonly BackendRecord[] {
@@ -291,6 +294,7 @@ export class MachineOverlay {
       await this.#applyTables(
         floating.length === 0 ? tables : { ...tables, floatingAddresses: floating },
       )
+      this.#appliedBackends = all
       this.#options.onPortsApplied()
       if (isKernelCheck) restoreExemptions()
       if (mesh.peers !== this.#probedPeers) this.#setPeersToProbe(mesh.peers)

@@ -3,13 +3,14 @@
  * file outlives the node, and a new node replaces it only when it has read everything. So a proxy never sees a partial
  * list.
  */
+import { setNewest } from '../../../base/collections/set-newest.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { describeError } from '../../../base/errors.ts'
 import { isProxyUnit, proxyNetwork, proxyService } from '../../../base/network/proxy.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { overlayAddressOf, subnetsContaining } from '../../../core/network/subnets.ts'
-import { proxyUser, routesFile, routesText } from '../../../core/proxy/traefik.ts'
+import { proxyUser, routesFile, routesText, targetsOf } from '../../../core/proxy/traefik.ts'
 import { hosts } from '../../../core/records/keyspace.ts'
 import { pollUntil, sleep } from '../../../ports/clock.ts'
 import type { SecretFiles } from '../../../ports/files/secret-files.ts'
@@ -21,14 +22,19 @@ import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { StartNotAllowed } from '../fence.ts'
 import { applyEveryMs, type LocalNetworks } from './local-networks.ts'
+import type { LocalProxies, LocalProxiesOptions } from './local-proxies.ts'
 
 /** How long a start waits for the first file, before it fails and says why. */
 const firstFileMsMax = 5000
 const retryMs = 1000
+/** A proxy that is further behind counts as using every address. */
+const versionsMax = 64
 
 export interface ProxyRoutesOptions extends Omit<ProxyCertificatesOptions, 'onChange'> {
   readonly proxyFiles: SecretFiles
   readonly plainPort: number
+  readonly localProxies: LocalProxies
+  readonly lastContainerList: LocalProxiesOptions['lastContainerList']
   readonly localNetworks: Pick<LocalNetworks, 'watch' | 'appliedEndpointsOf' | 'clients'>
 }
 
@@ -40,6 +46,10 @@ export class ProxyRoutes {
   /** Undefined until the first `setUnits`, so that the files of an earlier node are kept or removed. */
   #isNeeded: boolean | undefined
   #written: { readonly text: string; readonly directory: string } | undefined
+  /** The containers in the last versions of the file, by ETag. */
+  readonly #versions = new Map<string, readonly string[]>()
+  /** The newest version, from the start of its write. `isServed`: all proxies have answered with it. */
+  #newest: { readonly etag: string; isServed: boolean } | undefined
   #problem = 'the host names and certificates are not read yet'
 
   constructor(options: ProxyRoutesOptions) {
@@ -71,6 +81,25 @@ export class ProxyRoutes {
     const Target = routesFile.directory
     const Mounts: Mount[] = [{ Type: 'bind', Source, Target, ReadOnly: true }]
     return { ...container, HostConfig: { ...container.HostConfig, Mounts } }
+  }
+
+  /** The containers to which the proxies send requests, or are about to. Undefined while unknown. Never rejects. */
+  async addressesInUse(): Promise<ReadonlySet<string> | undefined> {
+    const { localProxies, lastContainerList } = this.#options
+    const newest = this.#newest
+    if (newest === undefined) return undefined
+    const etags = [newest.etag]
+    if (!newest.isServed) {
+      if (lastContainerList() === undefined) return undefined
+      const responses = await localProxies.get('/ping')
+      if (responses.some((each) => each.kind === 'failed' && !each.isClosed)) return undefined
+      // A proxy has no ETag until it has read its first routes.
+      const served = responses.map((each) => (each.kind === 'response' ? each.etag : undefined))
+      newest.isServed = served.length > 0 && served.every((each) => each === newest.etag)
+      etags.push(...served.filter((each) => each !== undefined))
+    }
+    if (!etags.every((each) => this.#versions.has(each))) return undefined
+    return new Set(etags.flatMap((each) => this.#versions.get(each) ?? []))
   }
 
   /** Never rejects. */
@@ -106,6 +135,9 @@ export class ProxyRoutes {
       defaultCertificate: inputs.certificates.default,
       node,
     })
+    const { etag, addresses } = targetsOf({ endpoints })
+    setNewest(this.#versions, etag, addresses, versionsMax)
+    if (etag !== this.#newest?.etag) this.#newest = { etag, isServed: false }
     if (text === this.#written?.text) return
     const file = { name: routesFile.name, bytes: utf8(text), uid: proxyUser, gid: 0, mode: 0o440 }
     // All proxies of a machine share the directory of their service.

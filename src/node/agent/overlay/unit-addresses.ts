@@ -6,6 +6,7 @@ import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-s
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import { loopbackResolverOf } from '../../../base/network/overlay.ts'
+import { isProxyUnit } from '../../../base/network/proxy.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { usableNameServers } from '../../../core/conditions/name-servers-outdated.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
@@ -24,7 +25,7 @@ import { overlayAddressOf } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
-import { pollUntil, sleep } from '../../../ports/clock.ts'
+import { pollUntil } from '../../../ports/clock.ts'
 import type { EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Disk } from '../../../ports/files/disk.ts'
@@ -38,14 +39,8 @@ import { LocalNetworks } from './local-networks.ts'
 import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
+import { Withdrawals, type WithdrawalsOptions } from './withdrawals.ts'
 
-/**
- * The longest wait for the removal of a stopping container's endpoint. After this time the container is stopped even if
- * its endpoint still exists, for example because there is no quorum.
- */
-const withdrawalMsMax = 3000
-/** The time allowed for all machines to update their tables and for cached DNS responses to expire. */
-const propagationMs = 1500
 const proxyPollMs = 250
 /** Each network needs a watch. A worker's watches and heartbeats share a connection with at most 4,096 open calls. */
 const networksMax = 1024
@@ -58,6 +53,7 @@ export interface UnitAddressesOptions
       'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
     >,
     Pick<LocalProxiesOptions, 'containers' | 'lastContainerList'>,
+    Pick<WithdrawalsOptions, 'askUnconfirmed'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
   readonly disk: Disk
   readonly entropy: Entropy
@@ -71,6 +67,7 @@ export class UnitAddresses {
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
   readonly #options: UnitAddressesOptions
+  readonly #withdrawals: Withdrawals
   readonly #file: AddressFile
   /** By address. Invariant: the keys are addresses of this machine's present or earlier subnets. */
   readonly #uses = new Map<string, AddressUse>()
@@ -98,6 +95,7 @@ export class UnitAddresses {
 
   constructor(options: UnitAddressesOptions) {
     this.#options = options
+    this.#withdrawals = new Withdrawals(options)
     this.#file = addressFile(options.disk, options.log)
     this.#startedMs = options.clock.monotonicMs()
     this.#view = {
@@ -121,7 +119,11 @@ export class UnitAddresses {
       },
     })
     this.localProxies = new LocalProxies(options)
-    this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
+    this.proxyRoutes = new ProxyRoutes({
+      ...options,
+      localNetworks: this.localNetworks,
+      localProxies: this.localProxies,
+    })
     this.machineOverlay = new MachineOverlay({
       ...options,
       view,
@@ -233,14 +235,24 @@ export class UnitAddresses {
    */
   async waitUntilWithdrawn(address: string, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options
-    const isWithdrawn = (): boolean =>
-      !this.localNetworks.hasEndpointAt(address) && !this.machineOverlay.hasBackendAt(address)
-    await pollUntil({ clock, signal }, isWithdrawn, { msMax: withdrawalMsMax })
-    const withdrawnMs = clock.monotonicMs()
-    await sleep(clock, propagationMs, signal)
+    const withdrawnMs = await this.#withdrawals.wait(address, signal)
+    // A user's own proxy cannot be asked.
     const haveProxiesLearnt = (): boolean =>
       clock.monotonicMs() >= withdrawnMs + this.localNetworks.proxyLagMs(address)
     await pollUntil({ clock, signal }, haveProxiesLearnt, { everyMs: proxyPollMs })
+  }
+
+  /** Answers `addressesInUseCall`. A node that has just started does not know what its predecessor has left in place. */
+  async inUse(addresses: readonly string[]): Promise<readonly string[]> {
+    const onNetworks = this.localNetworks.addressesInUse()
+    const behindPorts = this.machineOverlay.addressesInUse()
+    if (this.#listed === undefined || !onNetworks || !behindPorts) return addresses
+    const isInKernel = (address: string) => onNetworks.has(address) || behindPorts.has(address)
+    const { clients } = this.localNetworks
+    const hasProxy = clients.values().some(({ unit, hasRun }) => hasRun && isProxyUnit(unit))
+    if (!hasProxy || addresses.every(isInKernel)) return addresses.filter(isInKernel)
+    const inProxies = await this.proxyRoutes.addressesInUse()
+    return addresses.filter((each) => isInKernel(each) || (inProxies?.has(each) ?? true))
   }
 
   /** The servers that the engine would give to a container outside the overlay. */

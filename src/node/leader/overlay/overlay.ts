@@ -4,6 +4,7 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
+import { Confirmations, type ConfirmationsOptions } from './confirmations.ts'
 import { OverlayRecords } from './overlay-records.ts'
 import { OverlayPlanner } from './planner.ts'
 
@@ -15,6 +16,7 @@ const pauseMsPerTenMachines = 10
 const batchMsMax = 500
 
 export class OverlayController {
+  readonly confirmations: Confirmations
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
@@ -23,7 +25,12 @@ export class OverlayController {
   /** Undefined before the first pass, and after one that has not written all that it planned. */
   #planner: OverlayPlanner | undefined
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm, model: ClusterModel) {
+  constructor(
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    model: ClusterModel,
+    askInUse: ConfirmationsOptions['askInUse'],
+  ) {
     this.#model = model
     this.#context = context
     this.#leaderTerm = leaderTerm
@@ -32,6 +39,11 @@ export class OverlayController {
       retry: { message: 'cannot write the endpoints', afterMs: 100, afterMsMax: 5000 },
     })
     this.#records = new OverlayRecords(context, leaderTerm)
+    const isAlive = (id: string): boolean => {
+      const machine = model.machines.get(id)?.value
+      return machine !== undefined && machine.status !== 'lost' && machine.silent !== true
+    }
+    this.confirmations = new Confirmations({ ...context, ...leaderTerm, askInUse, isAlive })
   }
 
   start(): void {
@@ -48,6 +60,7 @@ export class OverlayController {
     await this.#records.load()
     if (signal.aborted) return
     const startMs = clock.monotonicMs()
+    const isFirstPlan = this.#planner === undefined
     this.#planner ??= new OverlayPlanner(this.#model, this.#records, clock)
     try {
       const writes = await new TimeSlices(clock, signal).runToEnd(this.#planner.plan())
@@ -58,6 +71,7 @@ export class OverlayController {
         return this.#runner.wake()
       }
       const machines = await this.#records.write(writes)
+      this.confirmations.noteWrites(this.#records, writes, isFirstPlan)
       const batchMs = Math.min(Math.floor(machines / 10) * pauseMsPerTenMachines, batchMsMax)
       const pauseMs = Math.max(batchMs, computedMs * 2)
       if (pauseMs >= 2) await sleep(clock, pauseMs, signal)

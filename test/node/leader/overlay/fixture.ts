@@ -40,7 +40,7 @@ export async function startOverlay(machines: number) {
   const leaderTerm = { term: store.leadership.term, electedMs: 0, signal }
   const model = new ClusterModel()
   for (let at = 1; at <= machines; at += 1) store.put(machine(idOf(at), `n${at}`))
-  new OverlayController(context, leaderTerm, model).start()
+  new OverlayController(context, leaderTerm, model, async () => []).start()
   void model.follow({ ...context, signal })
   await model.reached(0)
   const settle = async (ms = 10_000): Promise<void> => {

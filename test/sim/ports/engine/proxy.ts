@@ -6,13 +6,19 @@ import type { SimulatedSecretFiles } from '../secret-files.ts'
 
 interface Routes {
   readonly http?: {
-    readonly routers: Record<string, { entryPoints: string[]; rule: string; service: string }>
+    readonly routers: Record<
+      string,
+      { entryPoints: string[]; rule: string; service: string; middlewares?: string[] }
+    >
+    readonly middlewares: Record<string, { headers?: { customResponseHeaders?: object } }>
   }
 }
 
 export class SimulatedProxy {
   /** A test replaces this function to supply the text of `/metrics`. */
   metricsOf: (containerId: string) => string = () => ''
+  /** While set, the proxies serve these routes, as if they were slow to read their file. */
+  staleText: string | undefined
   readonly #files: SimulatedSecretFiles
 
   constructor(files: SimulatedSecretFiles) {
@@ -21,7 +27,9 @@ export class SimulatedProxy {
 
   /** The routes that the proxies serve. */
   get routesText(): string | undefined {
-    return this.#files.contentAt(`/run/secrets-of/${proxyService}/${routesFile.name}`)
+    return (
+      this.staleText ?? this.#files.contentAt(`/run/secrets-of/${proxyService}/${routesFile.name}`)
+    )
   }
 
   /** Undefined if the command is no request to the entry point. */
@@ -35,7 +43,12 @@ export class SimulatedProxy {
     )
     if (router === undefined) return ended(1, '  HTTP/1.1 404 Not Found\n', '')
     const body = router.service === 'prometheus@internal' ? this.metricsOf(containerId) : 'OK'
-    return ended(0, '  HTTP/1.1 200 OK\n', body)
+    const headers = (router.middlewares ?? [])
+      .flatMap((name) =>
+        Object.entries(http?.middlewares[name]?.headers?.customResponseHeaders ?? {}),
+      )
+      .map(([name, value]) => `  ${name}: ${value}\n`)
+    return ended(0, `  HTTP/1.1 200 OK\n${headers.join('')}`, body)
   }
 }
 
