@@ -116,15 +116,6 @@ t.test('the proxy comes with the first host name, and goes with the last', async
     /jangada-proxy +ready +2\/2.*\n[^]*shop-web .* https:\/\/shop.test\n/,
   )
 
-  const { id: containerId, machine } = containersOf(cluster, 'jangada-proxy')[0]!
-  machine.proxy.metricsOf = (id) => `of ${id}`
-  const get = (page: string) =>
-    cluster.time.runUntilSettled(machine.process!.agent!.localProxies.get(page), timeoutMs)
-  t.has(await get('/metrics'), [{ containerId, status: 200, body: `of ${containerId}` }])
-  t.has(await get('/other'), [{ status: 404 }])
-  machine.proxy.metricsOf = () => 'x'.repeat(2 ** 25)
-  t.has(await get('/metrics'), [{ cause: 'the response is too large' }])
-
   for (const [method, url, body] of [
     ['POST', '/v1/units/jangada-proxy@1.service/state', { desired: 'loaded' }],
     ['DELETE', '/v1/projects/jangada'],
@@ -140,6 +131,20 @@ t.test('the proxy comes with the first host name, and goes with the last', async
   await cli('compose down')
   t.ok(await until(() => cluster.machines.every((each) => fileOn(each) === undefined)))
   t.same([proxies().length, cluster.records.get(hosts.key('shop.test'))], [0, undefined])
+})
+
+t.test('a node reads the private entry point of its proxy', async (t) => {
+  const { cluster, up } = await start(t, { machines: 1 })
+  await up('shop', { web: web(['shop.test:8000']) })
+  await cluster.runFor(5000)
+  const { id: containerId, machine } = containersOf(cluster, 'jangada-proxy')[0]!
+  machine.proxy.metricsOf = (id) => `of ${id}`
+  const get = (page: string) =>
+    cluster.time.runUntilSettled(machine.process!.agent!.localProxies.get(page), timeoutMs)
+  t.has(await get('/metrics'), [{ containerId, status: 200, body: `of ${containerId}` }])
+  t.has(await get('/other'), [{ status: 404 }])
+  machine.proxy.metricsOf = () => 'x'.repeat(2 ** 25)
+  t.has(await get('/metrics'), [{ cause: 'the response is too large' }])
 })
 
 t.test('"up" names what does not fail over, also without a host name', async (t) => {

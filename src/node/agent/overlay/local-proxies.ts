@@ -7,9 +7,8 @@ import { isProxyUnit } from '../../../base/network/proxy.ts'
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { healthAddress } from '../../../core/proxy/traefik.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
-import type { Clock } from '../../../ports/clock.ts'
+import { type Clock, waitAtMost } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
-import { rejectOnAbort } from '../starts/starts.ts'
 
 /** An overloaded engine needs seconds to start a command. */
 const timeoutMs = 10_000
@@ -53,16 +52,15 @@ export class LocalProxies {
 
   async #getFrom(containerId: string, path: string): Promise<ProxyResponse> {
     const stop = new AbortController()
-    const timer = this.#options.clock.after(timeoutMs, () => stop.abort())
     const signal = AbortSignal.any([stop.signal, this.#options.signal])
     try {
-      return { containerId, ...(await rejectOnAbort(this.#run(containerId, path, signal), signal)) }
+      const running = this.#run(containerId, path, signal)
+      const outcome = await waitAtMost(this.#options.clock, timeoutMs, running)
+      if (outcome === undefined) throw new Error(`no response in ${timeoutMs / 1000} s`)
+      return { containerId, ...outcome }
     } catch (error) {
-      const cause = signal.aborted ? `no response in ${timeoutMs / 1000} s` : describeError(error)
       stop.abort()
-      return { containerId, kind: 'failed', cause }
-    } finally {
-      timer.cancel()
+      return { containerId, kind: 'failed', cause: describeError(error) }
     }
   }
 
