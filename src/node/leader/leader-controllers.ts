@@ -166,6 +166,9 @@ export class LeaderControllers {
   readonly #otherPlacements: OtherPlacements = (...args) =>
     this.#placement?.placementsOnOtherMachines(...args) ?? []
 
+  readonly #askInUse = (machine: string, addresses: readonly string[]) =>
+    this.#options.askMachine(machine as MachineId, addressesInUseCall, addresses)
+
   async #start(): Promise<void> {
     const { context, term } = this.#options
     const { signal } = this.#abort
@@ -204,9 +207,7 @@ export class LeaderControllers {
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)
     const sources = { placement, quorum, certificates, forecast, model, metricsHistory }
     this.#alerts = new AlertController(context, leaderTerm, sources)
-    this.#overlay = new OverlayController(context, leaderTerm, model, (machine, addresses) =>
-      askMachine(machine as MachineId, addressesInUseCall, addresses),
-    )
+    this.#overlay = new OverlayController(context, leaderTerm, model, this.#askInUse)
     this.#liveness = liveness
     this.#leases = leases
     this.#placement = placement
