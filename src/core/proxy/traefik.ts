@@ -2,6 +2,7 @@
  * The unit file of the managed proxy, which is Traefik, and the file with its routes.
  * `docs/decisions/network.md` has the reasons for the options.
  */
+import { fnv1a } from '../../base/encoding/fnv.ts'
 import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
 import { latencyBoundsMs } from '../metrics/series.ts'
@@ -120,7 +121,12 @@ export interface RoutesInput extends AccessInput {
 export function routesText(input: RoutesInput): string {
   const routers: Record<string, object> = {
     // So the proxy is healthy only when it has read this file.
-    own_ping: { entryPoints: ['health'], rule: 'Path(`/ping`)', service: 'ping@internal' },
+    own_ping: {
+      entryPoints: ['health'],
+      rule: 'Path(`/ping`)',
+      service: 'ping@internal',
+      middlewares: ['own_etag'],
+    },
     own_metrics: {
       entryPoints: ['health'],
       rule: 'Path(`/metrics`)',
@@ -135,9 +141,19 @@ export function routesText(input: RoutesInput): string {
   }
   const http = traefikRoutesOf(routesOf(input.hosts, input.endpoints), input)
   Object.assign(http.routers, routers)
+  http.middlewares['own_etag'] = {
+    headers: { customResponseHeaders: { ETag: targetsOf(input).etag } },
+  }
   const servers = [{ url: `http://${input.node}` }]
   http.services['own_acme'] = { loadBalancer: { passHostHeader: false, servers } }
   return JSON.stringify({ http, tls: tlsOf(input) }, undefined, 1)
+}
+
+/** The containers to which these routes may lead. A proxy that serves the routes answers `/ping` with `etag`. */
+export function targetsOf({ endpoints }: Pick<RoutesInput, 'endpoints'>) {
+  const targets = endpoints.filter(({ isReady, hosts }) => isReady && hosts !== undefined)
+  const addresses = targets.map(({ address }) => address).toSorted()
+  return { addresses, etag: `"${fnv1a(addresses.join())}"` }
 }
 
 /** Traefik refuses an empty section. */

@@ -11,6 +11,7 @@ import type { Command } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { LeaderHeartbeatHandler } from '../replica/heartbeat-relay.ts'
 import type { LeaderReportHandler } from '../replica/report-relay.ts'
+import { addressesInUseCall } from '../replica/withdrawal-messages.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { AlertSources } from './alerts/facts.ts'
 import { CertificateController, type CertificatePorts } from './certificates.ts'
@@ -87,6 +88,7 @@ export class LeaderControllers {
   #leases: LeaseController | undefined
   #voters: VotersController | undefined
   #placement: PlacementController | undefined
+  #overlay: OverlayController | undefined
   #alerts: AlertController | undefined
 
   constructor(options: LeaderControllersOptions) {
@@ -133,6 +135,9 @@ export class LeaderControllers {
 
   forecast = (withLosses: boolean) => this.#alerts?.forecast(withLosses)
 
+  unconfirmed = (machine: string, addresses: readonly string[]) =>
+    this.#overlay?.confirmations.unconfirmed(machine, addresses)
+
   handleApplied(command: Command): void {
     this.#leases?.handleApplied(command)
   }
@@ -142,6 +147,7 @@ export class LeaderControllers {
     this.#liveness = undefined
     this.#leases = undefined
     this.#voters = undefined
+    this.#overlay = undefined
   }
 
   /** Resolves when this member has applied an entry of its own term, or the term has ended. */
@@ -161,6 +167,9 @@ export class LeaderControllers {
 
   readonly #otherPlacements: OtherPlacements = (...args) =>
     this.#placement?.placementsOnOtherMachines(...args) ?? []
+
+  readonly #askInUse = (machine: string, addresses: readonly string[]) =>
+    this.#options.askMachine(machine as MachineId, addressesInUseCall, addresses)
 
   async #start(): Promise<void> {
     const { context, term } = this.#options
@@ -200,6 +209,7 @@ export class LeaderControllers {
     const forecast = new Forecast({ ...context, blobs, askMachine }, leaderTerm)
     const sources = { placement, quorum, certificates, forecast, model, metricsHistory }
     this.#alerts = new AlertController(context, leaderTerm, sources)
+    this.#overlay = new OverlayController(context, leaderTerm, model, this.#askInUse)
     this.#liveness = liveness
     this.#leases = leases
     this.#placement = placement
@@ -215,7 +225,7 @@ export class LeaderControllers {
       voters,
       new UpgradeController({ ...options, quorum, askBmc: options.power.askBmc }),
       floatingAddressController(context, leaderTerm),
-      new OverlayController(context, leaderTerm, model),
+      this.#overlay,
       rollout,
       new ProxyController(context, leaderTerm, model),
       { start: () => void model.follow({ ...context, signal: leaderTerm.signal }) },

@@ -263,6 +263,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'login.open',
     'logs.keep',
     'metrics.report',
+    'overlay.unconfirmed',
     'own-image.describe',
     'registry.open',
     'report.send',

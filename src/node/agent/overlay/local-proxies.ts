@@ -7,9 +7,8 @@ import { isProxyUnit } from '../../../base/network/proxy.ts'
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { healthAddress } from '../../../core/proxy/traefik.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
-import type { Clock } from '../../../ports/clock.ts'
+import { type Clock, waitAtMost } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
-import { rejectOnAbort } from '../starts/starts.ts'
 
 /** An overloaded engine needs seconds to start a command. */
 const timeoutMs = 10_000
@@ -25,8 +24,14 @@ export interface LocalProxiesOptions {
 
 type Outcome =
   /** The body is empty unless the status is a success. */
-  | { readonly kind: 'response'; readonly status: number; readonly body: string }
-  | { readonly kind: 'failed'; readonly cause: string }
+  | {
+      readonly kind: 'response'
+      readonly status: number
+      readonly body: string
+      readonly etag: string | undefined
+    }
+  /** `isClosed`: the proxy takes no connection, as while it starts or stops. */
+  | { readonly kind: 'failed'; readonly cause: string; readonly isClosed?: boolean }
 
 type ProxyResponse = Outcome & { readonly containerId: string }
 
@@ -47,16 +52,15 @@ export class LocalProxies {
 
   async #getFrom(containerId: string, path: string): Promise<ProxyResponse> {
     const stop = new AbortController()
-    const timer = this.#options.clock.after(timeoutMs, () => stop.abort())
     const signal = AbortSignal.any([stop.signal, this.#options.signal])
     try {
-      return { containerId, ...(await rejectOnAbort(this.#run(containerId, path, signal), signal)) }
+      const running = this.#run(containerId, path, signal)
+      const outcome = await waitAtMost(this.#options.clock, timeoutMs, running)
+      if (outcome === undefined) throw new Error(`no response in ${timeoutMs / 1000} s`)
+      return { containerId, ...outcome }
     } catch (error) {
-      const cause = signal.aborted ? `no response in ${timeoutMs / 1000} s` : describeError(error)
       stop.abort()
-      return { containerId, kind: 'failed', cause }
-    } finally {
-      timer.cancel()
+      return { containerId, kind: 'failed', cause: describeError(error) }
     }
   }
 
@@ -77,7 +81,12 @@ export class LocalProxies {
     const status = Number(/^ *HTTP\/1\.\d (\d{3})/.exec(printed.stderr)?.[1] ?? 0)
     // A truncated body must not be mistaken for the whole.
     if (status === 0 || (exitCode !== 0 && status < 400))
-      return { kind: 'failed', cause: `wget exited with ${exitCode}` }
-    return { kind: 'response', status, body: printed.stdout }
+      return {
+        kind: 'failed',
+        cause: `wget exited with ${exitCode}`,
+        isClosed: status === 0 && exitCode === 1,
+      }
+    const etag = /^ *etag: *(\S+)/im.exec(printed.stderr)?.[1]
+    return { kind: 'response', status, body: printed.stdout, etag }
   }
 }
