@@ -1,8 +1,7 @@
 /** The alert rules about what the clients of host names get. Summaries are public, so only descriptions have the names. */
 import { sumOf } from '../../base/collections/sum.ts'
 import { routeText } from '../../base/network/proxy.ts'
-import { failedOf, meanOf, type RequestCounts, totalOf } from '../metrics/requests.ts'
-import { finestStepMs } from '../metrics/series.ts'
+import { failedOf, meanOf, type RequestCounts, totalOf } from '../../base/network/requests.ts'
 import type { JudgedRoute } from '../../base/network/route-health.ts'
 import { firstCauseOf } from './first-cause.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
@@ -41,8 +40,8 @@ const requestsMin = 20
 /** Errors in fewer steps of 10 s are a hiccup. This takes the place of `forMs`. */
 const failingStepsMin = 3
 
-const isFailing = (rates: RequestCounts): boolean =>
-  failedOf(rates) > 0 && failedOf(rates) >= failedShareMin * totalOf(rates)
+const isFailing = (counts: RequestCounts): boolean =>
+  failedOf(counts) > 0 && failedOf(counts) >= failedShareMin * totalOf(counts)
 
 /**
  * Judges each service by itself, so that a busy page does not hide a failing API under the same name. The proxy's own 503 are
@@ -72,7 +71,7 @@ function errorsOf(service: string, route: JudgedRoute, facts: ClusterFacts): Pro
   const steps = facts.requestsOf(service)
   // Without measurements, as after an election, an alert stays as it is.
   if (steps.length >= failingStepsMin && !isFailing(meanOf(steps))) return undefined
-  const requests = (sumOf(steps, totalOf) * finestStepMs) / 1000
+  const requests = sumOf(steps, totalOf)
   const isCertain = requests >= requestsMin && steps.filter(isFailing).length >= failingStepsMin
   const cause = firstCauseOf(service, facts)
   const ending = cause === undefined ? '' : `: ${cause.text}`

@@ -1,5 +1,5 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
-import type { RequestCounts } from '../metrics/requests.ts'
+import type { RequestCounts } from '../../base/network/requests.ts'
 import type { AlertRecord } from '../records/schemas/alert.ts'
 import type { BackupTarget } from '../records/schemas/backup.ts'
 import type { SubnetRecord } from '../records/schemas/boot.ts'
@@ -107,7 +107,7 @@ export interface ClusterFacts {
   /** Both are undefined if they could not be read. */
   readonly routes?: readonly JudgedRoute[] | undefined
   readonly operations?: readonly RunningOperation[] | undefined
-  /** A service's rates in each step of the last minute, the newest last. Empty if no proxy has been measured. */
+  /** A service's requests in each 10 s of the last minute, the newest last. Empty if no proxy has been measured. */
   readonly requestsOf: (service: string) => readonly RequestCounts[]
   readonly volumes: VolumeFacts
   /** Undefined until this leader has made its first prediction. */

@@ -5,7 +5,7 @@
 import { assertPresent } from '../../base/assert.ts'
 import { Archive, type ArchiveContents } from './archive.ts'
 import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'
-import { addCounts, figureNames, figuresOf, noRequests } from './requests.ts'
+import { addCounts, figureNames, figuresOf, noRequests } from '../../base/network/requests.ts'
 import {
   finestStepMs,
   resolutions,

@@ -1,4 +1,5 @@
 /** The series that the cluster keeps for one day, and their resolutions (`docs/reference/metrics.md`). */
+import { requestSeries } from '../../base/network/requests.ts'
 
 /** The series of every machine and every unit. Their order is part of the format of frames. */
 export const usageSeries = [
@@ -23,20 +24,6 @@ export const clusterSeries = [
   'unitsUnplaced',
   'storeWritesPerSecond',
   'storeUsedBytes',
-] as const
-
-/** A WebSocket counts as `2xx` when it ends. */
-export const statusClasses = ['2xx', '3xx', '4xx', '5xx'] as const
-
-/** The upper bounds of the buckets of latency. There are few, because a proxy reports each for every status and method. */
-export const latencyBoundsMs = [3, 10, 30, 100, 300, 1000, 3000, 10_000] as const
-
-/** The series of a host name or a service: its responses by class, by latency, and the sum of their latencies. */
-export const requestSeries = [
-  ...statusClasses,
-  ...latencyBoundsMs.map((boundMs) => `upTo${boundMs}Ms`),
-  'slower',
-  'seconds',
 ] as const
 
 export type UsageSeries = (typeof usageSeries)[number]

@@ -6,12 +6,13 @@ import {
   addCounts,
   countsSince,
   firstBucketColumn,
+  latencyBoundsMs,
   noRequests,
   type RequestCounts,
   secondsColumn,
+  statusClasses,
   totalOf,
-} from '../metrics/requests.ts'
-import { latencyBoundsMs, statusClasses } from '../metrics/series.ts'
+} from '../../base/network/requests.ts'
 import {
   type BackendId,
   parseBackendName,

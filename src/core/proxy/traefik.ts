@@ -4,8 +4,8 @@
  */
 import { fnv1a } from '../../base/encoding/fnv.ts'
 import { acmeChallengePath, proxyNetwork, type ProxySettings } from '../../base/network/proxy.ts'
+import { latencyBoundsMs } from '../../base/network/requests.ts'
 import { eachMachine } from '../../base/units/placement-rules.ts'
-import { latencyBoundsMs } from '../metrics/series.ts'
 import type { HostRecord } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
 import { accessLogFileBytesMax, accessLogOptions } from './access-log.ts'

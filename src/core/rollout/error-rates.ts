@@ -55,9 +55,11 @@ export function compareErrorRates(
     const reason = `its new version has answered ${tallyText(ofNew)} with 5xx, and the old one ${tallyText(ofOld)}`
     return { kind: 'worse', reason }
   }
-  const oldServes = intervals.slice(-joinedMax).some((each) => each.has(revisions.old))
-  return { kind: oldServes ? 'suspect' : 'no-worse' }
+  return { kind: hasRecentRequests(intervals, revisions.old) ? 'suspect' : 'no-worse' }
 }
+
+export const hasRecentRequests = (intervals: readonly Interval[], revision: string): boolean =>
+  intervals.slice(-joinedMax).some((each) => each.has(revision))
 
 /** Both revisions have a request in each pair. */
 function* pairsOf(

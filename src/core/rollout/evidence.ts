@@ -1,13 +1,23 @@
 /** What speaks for or against a replica's new version, besides the state of its own container. */
 import type { Turn } from '../records/schemas/unit.ts'
-import { compareErrorRates, intervalsMin } from './error-rates.ts'
-import { isLaunched, isServing, type Replica } from './replicas.ts'
-import type { JudgeInput } from './turns.ts'
+import type { DependencyWaitOf } from './dependencies.ts'
+import { compareErrorRates, hasRecentRequests, intervalsMin } from './error-rates.ts'
+import { isLaunched, type Replica } from './replicas.ts'
+import { Stopwatch } from './stopwatch.ts'
+import type { ServiceSituation } from './types.ts'
 
 /** How often the responses of a replica in its turn are judged. */
 export const intervalMs = 1000
 /** A turn waits this long at most for the requests that would settle a suspicion. */
 export const doubtMsMax = 60_000
+
+/** What one replica is judged from. It has nothing about the service's other replicas. */
+export interface JudgeInput {
+  readonly service: ServiceSituation
+  readonly dependencyWaitOf: DependencyWaitOf
+  /** The stopwatch of the replica's unit. */
+  readonly watch: Stopwatch
+}
 
 export interface Evidence {
   /** The turn must not end yet, whatever the container does. */
@@ -23,7 +33,7 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
   const old = comparedRevisionOf(replica, input)
   if (old === undefined) return { isInDoubt: false, findings: {} }
   const { service, watch } = input
-  const { pointer, turn, condition } = replica
+  const { pointer, turn, rules } = replica
   const intervals = service.responsesOf(pointer.hash)
   const comparison = compareErrorRates(intervals, { new: pointer.revision, old })
   if (comparison.kind === 'worse')
@@ -31,8 +41,15 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
   watch.wakeAfter(intervalMs)
   // A new leader has no responses yet.
   const isUnmeasured = intervals.length < intervalsMin && (turn?.delayMs ?? 0) > 0
-  const isOverdue = watch.hasLasted(`compared ${pointer.hash} ${condition.kind}`, doubtMsMax)
-  return { isInDoubt: !isOverdue && (isUnmeasured || comparison.kind === 'suspect'), findings: {} }
+  const hasServedFor = (ms: number): boolean => watch.hasLasted(`compared ${pointer.hash}`, ms)
+  // With start-first, a container gets its first request only after the delay. So its time under traffic begins now.
+  const needsTime =
+    rules.update?.startsFirst === true &&
+    turn?.skipsDelay !== true &&
+    hasRecentRequests(intervals, old)
+  const isTooEarly = needsTime && !hasServedFor(turn?.monitorMs ?? 0)
+  const isUnsettled = !hasServedFor(doubtMsMax) && (isUnmeasured || comparison.kind === 'suspect')
+  return { isInDoubt: isTooEarly || isUnsettled, findings: {} }
 }
 
 /** The replica replaces a container that served, so its dependencies were met when its turn began. */
@@ -45,8 +62,5 @@ function comparedRevisionOf(replica: Replica, { service }: JudgeInput): string |
   if (rules.comparesErrorRates !== true || change !== undefined) return undefined
   if (pointer.revision === turn?.from || pointer.revision === service.status?.stable)
     return undefined
-  // With start-first, a new container gets requests while it counts as starting.
-  const mayServe =
-    condition.kind === 'ready' || (condition.kind === 'starting' && isServing(replica))
-  return mayServe && isLaunched(replica) ? turn?.from : undefined
+  return condition.kind === 'ready' && isLaunched(replica) ? turn?.from : undefined
 }

@@ -4,16 +4,10 @@ import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import { mayRun } from './condition.ts'
 import type { DependencyWait, DependencyWaitOf } from './dependencies.ts'
+import type { JudgeInput } from './evidence.ts'
 import { deploymentOf } from './history.ts'
 import { hasFinished, isLaunched, isUp, type Replica, unitNameOf } from './replicas.ts'
-import {
-  findSetbacks,
-  isReadyFor,
-  type JudgeInput,
-  standingFailure,
-  steadyMs,
-  type TimedReplica,
-} from './turns.ts'
+import { findSetbacks, isReadyFor, standingFailure, steadyMs, type TimedReplica } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 import { progressOf } from './progress.ts'
 import { serviceOf } from '../../base/units/services.ts'

@@ -11,8 +11,7 @@ import { byInstance } from '../../base/units/services.ts'
 import type { Rows } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Turn } from '../records/schemas/unit.ts'
-import type { DependencyWaitOf } from './dependencies.ts'
-import { type Evidence, evidenceOf } from './evidence.ts'
+import { type Evidence, evidenceOf, type JudgeInput } from './evidence.ts'
 import { deploymentOf } from './history.ts'
 import {
   hasFinished,
@@ -27,14 +26,6 @@ import type { RolloutRules, ServiceSituation } from './types.ts'
 
 /** A container that exits at once is reported as running for a moment. So a state counts only after this time. */
 export const steadyMs = 1000
-
-/** What one replica is judged from. It has nothing about the service's other replicas. */
-export interface JudgeInput {
-  readonly service: ServiceSituation
-  readonly dependencyWaitOf: DependencyWaitOf
-  /** The stopwatch of the replica's unit. */
-  readonly watch: Stopwatch
-}
 
 interface TurnState extends Evidence {
   /** The replica has a `turn`, and its new container has not proved itself yet. */

@@ -8,6 +8,7 @@
  */
 import { assertNever } from '../../base/assert.ts'
 import { isLegoUnit } from '../../base/network/lego.ts'
+import type { HostOwner } from '../../base/network/proxy.ts'
 import { globMatcher } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
 import { rowsOf, type Restriction, type SettingRow, settingRows } from '../units/limits/settings.ts'
@@ -236,6 +237,15 @@ const coversUnitPattern = (limits: TokenLimits, pattern: string): boolean =>
  */
 export const coversInstances = (limits: TokenLimits, template: string): boolean =>
   limits.machines === undefined && allowsUnit(limits, template.replace('@', '@*'))
+
+/** Whether a caller may see all requests for the owner's host names. The services of a project share theirs. */
+export function coversHostOwner(
+  limits: TokenLimits | undefined,
+  { project, service }: HostOwner,
+): boolean {
+  if (limits === undefined) return true
+  return limits.project === project && (project !== undefined || coversInstances(limits, service))
+}
 
 /**
  * The patterns of unit names apply to volumes too: `web-*` covers the volume `web-data`, and `db.service`

@@ -17,7 +17,7 @@ import {
   type RequestCounts,
   type RequestSubject,
   rowNameOf,
-} from '../../core/metrics/requests.ts'
+} from '../../base/network/requests.ts'
 import { finestStepMs, stepStart } from '../../core/metrics/series.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'

@@ -3,7 +3,7 @@
  * history.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import { failedOf, totalOf } from '../../core/metrics/requests.ts'
+import { failedOf, totalOf } from '../../base/network/requests.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'
 import { backupTargets, clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'

@@ -2,7 +2,7 @@
 import { systemdWordsOf } from '../../base/units/run-text.ts'
 import type { Runs } from '../../base/units/run.ts'
 import { RowsBuilder } from '../../core/metrics/frame.ts'
-import { countsSince, noRequests, rowNameOf } from '../../core/metrics/requests.ts'
+import { countsSince, noRequests, rowNameOf } from '../../base/network/requests.ts'
 import { type UsageSeries, usageSeries } from '../../core/metrics/series.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { MachineUsage, ResourceUsage } from '../../ports/usage.ts'

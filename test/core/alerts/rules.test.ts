@@ -328,17 +328,16 @@ t.test('errors raise an alert if they are a tenth of enough requests, and last',
   const routes = [
     { host: 'shop.test', path: '/', services: ['web@.service'] } as unknown as JudgedRoute,
   ]
-  const verdict = (perSecond: number, ...shares: number[]): string => {
-    const requestsOf = () =>
-      shares.map((share) => [perSecond * (1 - share), 0, 0, perSecond * share])
+  const verdict = (perStep: number, ...shares: number[]): string => {
+    const requestsOf = () => shares.map((share) => [perStep * (1 - share), 0, 0, perStep * share])
     const [problem] = problemsOf(hostErrors, { routes, requestsOf })
     if (problem === undefined) return 'resolves'
     return problem.isOutdated ? 'stays' : 'fires'
   }
-  t.equal(verdict(5, 0, 0, 0, 0.3, 0.3, 0.3), 'fires')
-  t.equal(verdict(5, 0.05, 0.05, 0.05), 'resolves')
+  t.equal(verdict(50, 0, 0, 0, 0.3, 0.3, 0.3), 'fires')
+  t.equal(verdict(50, 0.05, 0.05, 0.05), 'resolves')
   t.equal(verdict(0, 0, 0, 0), 'resolves')
-  t.equal(verdict(5, 0, 0, 0, 0, 1, 1), 'stays', 'a hiccup')
-  t.equal(verdict(0.2, 1, 1, 1, 1, 1, 1), 'stays', 'too few requests')
-  t.equal(verdict(5), 'stays', 'a new leader')
+  t.equal(verdict(50, 0, 0, 0, 0, 1, 1), 'stays', 'a hiccup')
+  t.equal(verdict(2, 1, 1, 1, 1, 1, 1), 'stays', 'too few requests')
+  t.equal(verdict(50), 'stays', 'a new leader')
 })

@@ -133,7 +133,9 @@ await t.test('a healthy version that fails on one path stops after its first bat
   t.same(await runningVersions(), ['1', '1', 'broken-1'])
   await shop.run('jangada compose rollback')
   const rollsBack = { order: 'start-first', failure_action: 'rollback' }
-  t.match(await deploy('broken-2', rollsBack), { code: 1, stdout: bothFigures })
+  const result = await deploy('broken-2', rollsBack)
+  t.match(result, { code: 1, stdout: bothFigures })
+  t.notMatch(result.stdout, /shop-web-[23]: (?:pulling|starting)/)
   await waitForVersions('1', '1', '1')
 })
 

@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
-import { addCounts, failedOf, noRequests } from '../../../src/core/metrics/requests.ts'
+import { addCounts, failedOf, noRequests } from '../../../src/base/network/requests.ts'
 import {
   isBackend,
   parseProxyMetrics,

@@ -3,14 +3,14 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import type { HostOwner } from '../../../base/network/proxy.ts'
-import { figureNames, figuresOf, type RequestSubject } from '../../../core/metrics/requests.ts'
+import { figureNames, figuresOf, type RequestSubject } from '../../../base/network/requests.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
 import { routesIn } from '../../../core/proxy/host-records.ts'
 import { ownerNameOf } from '../../../core/proxy/names.ts'
 import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
+  coversHostOwner,
   coversInstances,
   coversMachine,
   limitsText,
@@ -240,7 +240,7 @@ const requestRatesRoute = (context: ApiContext): Route =>
 /** Host names come first. */
 async function visibleSubjects(
   context: ApiContext,
-  { limits = {} }: Permissions,
+  { limits }: Permissions,
 ): Promise<readonly RequestSubject[]> {
   const records = (await listRecords(timeSlicedReader(context), hosts, 'local')).map(
     ({ value }) => value,
@@ -253,18 +253,12 @@ async function visibleSubjects(
   )
   const subjects: RequestSubject[] = []
   for (const record of records)
-    if (coversOwner(limits, record))
+    if (coversHostOwner(limits, record))
       subjects.push({ kind: 'host', owner: ownerNameOf(record), host: record.host })
   for (const service of services)
-    if (coversInstances(limits, service)) subjects.push({ kind: 'service', service })
+    if (coversInstances(limits ?? {}, service)) subjects.push({ kind: 'service', service })
   return subjects
 }
-
-/** All services of a project share its host names. */
-const coversOwner = (limits: TokenLimits, { project, service }: HostOwner): boolean =>
-  limits.project === undefined
-    ? coversInstances(limits, project === undefined ? service : `${project}-*@.service`)
-    : limits.project === project
 
 /** To a limited caller, the name of another owner does not exist. */
 async function findHost(

@@ -11,7 +11,7 @@ import type { AccessLogId } from '../../../core/proxy/access-log.ts'
 import { ownerNameOf } from '../../../core/proxy/names.ts'
 import { hosts, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { coversInstances } from '../../../core/trust/token-limits.ts'
+import { coversHostOwner } from '../../../core/trust/token-limits.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type LogQuery, openLogs } from '../../logs/log-reader.ts'
@@ -168,11 +168,7 @@ async function readableAccessLog(
   const record = (await readLocalRecord(store, hosts, host))?.value
   if (record === undefined) return undefined
   if (limits === undefined) return { host }
-  if (limits.project !== record.project) return undefined
-  const owner = ownerNameOf(record)
-  return record.project !== undefined || coversInstances(limits, owner)
-    ? { host, owner }
-    : undefined
+  return coversHostOwner(limits, record) ? { host, owner: ownerNameOf(record) } : undefined
 }
 
 /** Throws JGD_FORBIDDEN, JGD_BAD_REQUEST, or the errors of `findMachine`. */

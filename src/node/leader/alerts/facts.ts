@@ -5,6 +5,7 @@
 import { machineId, matchesMachineId } from '../../../base/ids.ts'
 import type { ClusterFacts } from '../../../core/alerts/rule.ts'
 import { hostFactsOf } from '../../../core/certificates/host-state.ts'
+import { finestStepMs } from '../../../core/metrics/series.ts'
 import { describeObstacleCounts } from '../../../core/placement/explain.ts'
 import {
   backupTargets,
@@ -193,7 +194,9 @@ export class FactSource {
       services: this.#views.serviceStatuses.values,
       statusOf: (service) => this.#views.serviceStatuses.get(service)?.value,
       requestsOf: (service) =>
-        this.#sources.metricsHistory.recentRequests({ kind: 'service', service }),
+        this.#sources.metricsHistory
+          .recentRequests({ kind: 'service', service })
+          .map((rates) => rates.map((rate) => (rate * finestStepMs) / 1000)),
       volumes: volumeFactsOf({
         volumes: this.#views.volumes.values,
         sets: this.#views.sets.values,

@@ -12,7 +12,7 @@ import {
 } from '../../../core/autoscale/formula.ts'
 import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
 import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
-import { meanOf, totalOf } from '../../../core/metrics/requests.ts'
+import { meanOf, totalOf } from '../../../base/network/requests.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { putEvent } from '../../cluster-state/events.ts'

@@ -6,7 +6,7 @@ import {
   type RequestCounts,
   type RequestSubject,
   rowNameOf,
-} from '../../../core/metrics/requests.ts'
+} from '../../../base/network/requests.ts'
 import { tables } from '../../../core/metrics/series.ts'
 import {
   isBackend,

@@ -9,7 +9,7 @@ import {
   type RequestCounts,
   type RequestSubject,
   rowNameOf,
-} from '../../../core/metrics/requests.ts'
+} from '../../../base/network/requests.ts'
 import { finestStepMs } from '../../../core/metrics/series.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { NewSha256 } from '../../../ports/digest.ts'

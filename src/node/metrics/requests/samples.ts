@@ -1,6 +1,11 @@
 /** The request counters as metrics for Prometheus. */
-import { bucketsOf, type RequestCounts, secondsColumn } from '../../../core/metrics/requests.ts'
-import { latencyBoundsMs, statusClasses } from '../../../core/metrics/series.ts'
+import {
+  bucketsOf,
+  latencyBoundsMs,
+  type RequestCounts,
+  secondsColumn,
+  statusClasses,
+} from '../../../base/network/requests.ts'
 import type { MetricLabels, MetricName, Sample } from '../../../ports/metrics.ts'
 import type { RequestCounter } from './counters.ts'
 

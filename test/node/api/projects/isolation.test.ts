@@ -12,7 +12,7 @@ import {
   noRequests,
   type RequestSubject,
   rowNameOf,
-} from '../../../../src/core/metrics/requests.ts'
+} from '../../../../src/base/network/requests.ts'
 import { hosts, jobs, jobStatuses, units, volumes } from '../../../../src/core/records/keyspace.ts'
 import { containerFor } from '../../../../src/core/units/container.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'

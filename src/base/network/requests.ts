@@ -1,6 +1,19 @@
 /** Counts of the requests that the proxies have answered, and the figures that people read from them. */
-import { sumOf } from '../../base/collections/sum.ts'
-import { latencyBoundsMs, requestSeries, statusClasses, type Values } from './series.ts'
+import { sumOf } from '../collections/sum.ts'
+
+/** A WebSocket counts as `2xx` when it ends. */
+export const statusClasses = ['2xx', '3xx', '4xx', '5xx'] as const
+
+/** The upper bounds of the buckets of latency. There are few, because a proxy reports each for every status and method. */
+export const latencyBoundsMs = [3, 10, 30, 100, 300, 1000, 3000, 10_000] as const
+
+/** The series of a host name or a service: its responses by class, by latency, and the sum of their latencies. */
+export const requestSeries = [
+  ...statusClasses,
+  ...latencyBoundsMs.map((boundMs) => `upTo${boundMs}Ms`),
+  'slower',
+  'seconds',
+] as const
 
 /** A value for each of `requestSeries`: a number of requests, or a rate per second. All of them can be added up. */
 export type RequestCounts = readonly number[]
@@ -22,7 +35,7 @@ export type RequestSubject =
 export const rowNameOf = (subject: RequestSubject): string =>
   subject.kind === 'host' ? `${subject.owner} ${subject.host}` : subject.service
 
-export const addCounts = (a: RequestCounts, b: Values): RequestCounts =>
+export const addCounts = (a: RequestCounts, b: readonly (number | null)[]): RequestCounts =>
   a.map((value, column) => value + (b[column] ?? 0))
 
 /** The growth of counters. If one has fallen, all have begun again at 0, as in Prometheus. */
