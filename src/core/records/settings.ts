@@ -239,6 +239,12 @@ const shortFingerprint = (pem: string): string =>
 
 const imagePattern = /^[a-z\d][\w./:@-]{0,254}$/
 
+/** Traefik before 3.7 cannot serve the routes. Tags such as `v3` and `latest` may be new enough. */
+function isProxyImage(text: string): boolean {
+  const tag = /^[^@]*:([^/:@]+)(?:@|$)/.exec(text)?.[1] ?? ''
+  return imagePattern.test(text) && !/^v?(?:[0-2]|3\.[0-6])(?:[.-]|$)/.test(tag)
+}
+
 const isListOf =
   (item: RegExp) =>
   (text: string): boolean =>
@@ -390,7 +396,7 @@ export const settingsList: readonly Setting[] = [
     description: 'age of a running system image at which an alert fires',
   }),
   // These five become part of the proxy's unit file, so their checks must be strict.
-  textSetting('proxyImage', imagePattern, {
+  textSetting('proxyImage', isProxyImage, {
     name: 'proxy-image',
     values: 'an image of Traefik 3.7+, with wget',
     description: 'image of the proxy that serves host names',

@@ -37,3 +37,13 @@ t.test(
     }
   },
 )
+
+t.test('an image of the proxy is refused if its tag is older than 3.7', async (t) => {
+  const node = await makeNode()
+  const set = (image: string) =>
+    node.ask('PATCH', '/v1/settings', { settings: { 'proxy-image': image } })
+  for (const tag of ['v3.6.9', '3.6', 'v2', '2.11-alpine', 'v3.0.0@sha256:ab'])
+    t.match(await set(`mirror:5000/traefik:${tag}`), { status: 400, text: 'Traefik 3.7+' }, tag)
+  for (const end of [':v3.7.0', ':3.10', ':v3', ':v4.0', ':latest', '', '@sha256:2'])
+    t.equal((await set(`mirror:2/traefik${end}`)).status, 200, end)
+})
