@@ -4,7 +4,7 @@ export interface FirstCause {
   readonly service: string
   /** Such as `db@1.service has failed`. It quotes no file and no output, so it may be public. */
   readonly text: string
-  /** The command that tells more. */
+  /** The command that repairs it, or tells more. */
   readonly next: string
 }
 

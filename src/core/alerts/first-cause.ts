@@ -1,4 +1,5 @@
 /** Finds the service whose trouble explains that of another one: the database, not the web service that depends on it. */
+import { nameInProject } from '../../base/units/projects.ts'
 import { serviceOf, waitTexts } from '../../base/units/services.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
@@ -6,6 +7,7 @@ import type { FirstCause } from '../../base/network/route-health.ts'
 
 export interface CauseFacts {
   readonly statusOf: (service: string) => ServiceStatus | undefined
+  readonly projectOf: (service: string) => string | undefined
   readonly machines: readonly Pick<MachineRecord, 'id' | 'name'>[]
 }
 
@@ -35,10 +37,18 @@ const isDown = (status: ServiceStatus): boolean =>
   status.counts.ready === 0 ||
   (status.counts.wanted === 1 && status.phase === 'blocked' && status.waitsFor?.kind === 'failure')
 
+function startCommand(service: string, project: string | undefined): string {
+  if (project !== undefined)
+    return `jangada compose -p ${project} start ${nameInProject(project, service)}`
+  return `jangada start ${service.replace('@.', '@INSTANCE.')}`
+}
+
 function describe(
   { service, phase, waitsFor }: ServiceStatus,
-  { machines }: CauseFacts,
+  { machines, projectOf }: CauseFacts,
 ): Omit<FirstCause, 'service'> {
+  if (phase === 'stopped')
+    return { text: `${service} is stopped`, next: startCommand(service, projectOf(service)) }
   if (waitsFor === undefined) return { text: `${service} is ${phase}`, next: 'jangada ps --all' }
   const { unit, kind, awaited, lostMachine } = waitsFor
   if (awaited !== undefined)

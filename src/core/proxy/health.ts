@@ -4,10 +4,12 @@ import { isStalled, isStuck } from '../../base/units/services.ts'
 import { findAuthServer, type Route } from './routes.ts'
 import type { FirstCause, RouteHealth } from '../../base/network/route-health.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
+import type { LoginFault } from '../trust/secret-access.ts'
 
 interface ProxyFacts {
   readonly hasReadyProxy: boolean
   readonly routesByHost: ReadonlyMap<string, readonly Route[]>
+  readonly loginFaults: ReadonlyMap<Route, LoginFault>
 }
 
 export interface RouteFacts extends ProxyFacts {
@@ -19,7 +21,10 @@ export interface RouteFacts extends ProxyFacts {
 
 /** Whether `judgeRoute` would say `up`. This needs far fewer facts. */
 export const isServed = (route: Route, facts: ProxyFacts): boolean =>
-  facts.hasReadyProxy && hasAnswer(route) && findUnservedAuth(route, facts) === undefined
+  facts.hasReadyProxy &&
+  hasAnswer(route) &&
+  !facts.loginFaults.has(route) &&
+  findUnservedAuth(route, facts) === undefined
 
 const findUnservedAuth = (route: Route, { routesByHost }: ProxyFacts): string | undefined =>
   route.forwardAuths.find((url) => findAuthServer(routesByHost, route, url) === undefined)
@@ -33,6 +38,12 @@ export function judgeRoute(route: Route, facts: RouteFacts): RouteHealth {
     const launched = route.services.filter((each) => !isStopped(each, facts))
     if (launched.length === 0) return { state: 'stopped' }
     for (const each of launched) problems.push(judgeService(each, facts.isNew(each), facts))
+  }
+  const fault = facts.loginFaults.get(route)
+  if (fault !== undefined) {
+    const text = `the secret of its login ${fault.text}`
+    const cause = { service: route.services[0] ?? '', text, next: fault.next }
+    problems.push({ state: 'down', cause })
   }
   const authUrl = findUnservedAuth(route, facts)
   if (authUrl !== undefined) problems.push(judgeAuth(route, authUrl, facts))

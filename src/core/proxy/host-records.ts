@@ -26,6 +26,21 @@ export function withRoutes(record: HostRecord, all: readonly HostRoute[]): HostR
   return { ...record, service: routes[0]?.service ?? record.service, routes }
 }
 
+/** `newest` are the routes of the newest files. A proxy can fetch only the logins that `routes` has, so others are left out. */
+export function withNewestLogins(
+  { newestLogins: _before, ...record }: HostRecord,
+  newest: readonly HostRoute[],
+): HostRecord {
+  const keyOf = ({ service, path, login }: HostRoute): string => [service, path, login].join()
+  const keys = new Set(newest.map(keyOf))
+  const newestLogins = routesIn(record).flatMap((route) => {
+    const { service, path, login } = route
+    if (login === undefined || !keys.delete(keyOf(route))) return []
+    return { service, ...(path !== undefined && { path }), login }
+  })
+  return newestLogins.length > 0 ? { ...record, newestLogins } : record
+}
+
 /** During updates, a record has the routes of several deployments. */
 export const deploymentsPerRecordMax = 3
 

@@ -3,7 +3,7 @@
  *
  * Several files may have the same route: those of several services, and the old and new ones of an update. A request
  * must pass the access rules of all of them. The rules come from the host's record and also from the endpoints, because
- * a machine may learn of either first.
+ * a machine may learn of either first. No request has two passwords, so a service's newest login replaces its others.
  */
 import type { ServiceHost } from '../../base/network/overlay.ts'
 import { isOwnedBy, isUnderPath, splitUrl, wildcardOver } from '../../base/network/proxy.ts'
@@ -80,9 +80,19 @@ function combine(lines: readonly [Line, ...Line[]]): Route {
     ...(redirects && { redirect: { url, stripsPath } }),
     servers: lines.flatMap(({ server }) => server ?? []),
     allowLists: distinct(lines.map(({ allow }) => allow?.join())).map((each) => each.split(',')),
-    logins: loginsOf(lines),
+    logins: loginsOf(lines.flatMap(replaceLogin)),
     forwardAuths: distinct(lines.map(({ forwardAuth }) => forwardAuth)),
   }
+}
+
+/** A line that has a login always keeps one. */
+function replaceLogin(line: Line): readonly HostRoute[] {
+  const { host, newestLogins = [] } = line.record
+  if (line.login === undefined || line.host !== host) return [line]
+  const newest = newestLogins.filter(
+    ({ service, path }) => service === line.service && path === line.path,
+  )
+  return newest.length > 0 ? newest : [line]
 }
 
 export const isProtected = ({ allowLists, logins, forwardAuths }: Route): boolean =>

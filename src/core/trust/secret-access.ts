@@ -1,6 +1,7 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
 import { isLegoSecret, isLegoUnit, legoJob } from '../../base/network/lego.ts'
+import type { HostOwner } from '../../base/network/proxy.ts'
 import { isProjectName } from '../../base/units/projects.ts'
 import type { SecretRecord } from '../records/schemas/trust.ts'
 import { allowsUnit, parseUnitPattern, type TokenLimits } from './token-limits.ts'
@@ -64,6 +65,31 @@ export function checkLimitedTokenMayUseSecret(
       hint: 'create a token that is also limited to unit names: jangada token add --scope deploy --units PATTERN',
     },
   )
+}
+
+export interface LoginFault {
+  readonly kind: 'missing' | 'forbidden' | 'malformed'
+  /** Continues "the secret …". */
+  readonly text: string
+  /** The command that repairs it. */
+  readonly next: string
+}
+
+/** Why the secret `name` cannot be the login of a route of this service. */
+export function findLoginFault(
+  { service, project }: HostOwner,
+  name: string,
+  secret: SecretRecord | undefined,
+): LoginFault | undefined {
+  const next = `htpasswd -nB USER | jangada secret set ${name}`
+  if (secret === undefined) return { kind: 'missing', text: 'does not exist', next }
+  if (checkUnitMayUseSecret({ name: service, project }, secret) !== undefined) {
+    const entry =
+      project === undefined ? `'${service.replace('@.', '@*.')}'` : projectEntry(project)
+    const allow = `jangada secret allow ${name} ${entry}`
+    return { kind: 'forbidden', text: `is not allowed for ${service}`, next: allow }
+  }
+  return secret.hasUsers ? undefined : { kind: 'malformed', text: 'is no list of users', next }
 }
 
 const reservedSecretError = (name: string): JangadaError =>

@@ -83,7 +83,8 @@ export class ProxyLogins {
   /** By `HOST/SECRET`. Invariant: a login is at least as new as its `loginsVersion`. */
   readonly #opened = new Map<string, { login: Login; loginsVersion: string | undefined }>()
   #hosts: readonly HostRecord[] = []
-  #isRead = false
+  /** By host name: the last records whose logins are all in `#opened`. */
+  #read: ReadonlyMap<string, HostRecord> | undefined
 
   constructor(options: ProxyLoginsOptions) {
     this.#options = options
@@ -96,8 +97,14 @@ export class ProxyLogins {
 
   /** Whether all logins were read once. The proxy should keep its earlier ones until then. */
   get isRead(): boolean {
-    return this.#isRead
+    return this.#read !== undefined
   }
+
+  /** A login replaces another one only when its users are here, so that the route does not close in between. */
+  readonly withReadLogins = (record: HostRecord): HostRecord => ({
+    ...record,
+    newestLogins: this.#read?.get(record.host)?.newestLogins ?? [],
+  })
 
   readonly usersOf = (host: string, name: string): readonly string[] | undefined => {
     const login = this.#opened.get(`${host}/${name}`)?.login
@@ -107,8 +114,9 @@ export class ProxyLogins {
   async #update(): Promise<void> {
     const { clock, log, signal, onChange } = this.#options
     const unused = new Set(this.#opened.keys())
+    const records = this.#hosts
     try {
-      for (const record of this.#hosts) {
+      for (const record of records) {
         for (const name of loginsOf(record.routes)) {
           unused.delete(`${record.host}/${name}`)
           await this.#open(record, name)
@@ -121,7 +129,7 @@ export class ProxyLogins {
       return
     }
     for (const key of unused) this.#opened.delete(key)
-    this.#isRead = true
+    this.#read = new Map(records.map((each) => [each.host, each]))
     if (!signal.aborted) onChange()
   }
 

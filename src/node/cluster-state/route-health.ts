@@ -9,9 +9,12 @@ import type { Stored } from '../../core/records/record.ts'
 import { deploymentOf } from '../../core/rollout/history.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from './follow.ts'
-import { type StoreContext, timeSlicedReader } from './record-access.ts'
+import { readLocalRecord, type StoreContext, timeSlicedReader } from './record-access.ts'
 import type { RouteHealth } from '../../base/network/route-health.ts'
 import { firstCauseOf } from '../../core/alerts/first-cause.ts'
+import type { HostRecord } from '../../core/records/schemas/certificate.ts'
+import type { SecretRecord } from '../../core/records/schemas/trust.ts'
+import { findLoginFault, type LoginFault } from '../../core/trust/secret-access.ts'
 
 export async function readJudgedRoutes(
   context: Pick<StoreContext, 'store' | 'clock'>,
@@ -24,20 +27,30 @@ export async function readJudgedRoutes(
   const endpoints = valuesOf(members).filter((each) => each.kind === 'endpoint')
   const hasReadyProxy = endpoints.some(({ unit, isReady }) => isReady && isProxyUnit(unit))
   const routes = routesOf(valuesOf(hosts), endpoints)
-  const proxy = { hasReadyProxy, routesByHost: Map.groupBy(routes, ({ host }) => host) }
+  const loginFaults = await readLoginFaults(store, valuesOf(hosts), routes)
+  const proxy = {
+    hasReadyProxy,
+    loginFaults,
+    routesByHost: Map.groupBy(routes, ({ host }) => host),
+  }
   if (routes.every((each) => isServed(each, proxy)))
     return routes.map((each) => ({ ...each, state: 'up' }))
 
-  const routed = new Set(routes.flatMap((each) => each.services))
-  const only = (name: string): boolean => routed.has(name)
-  const records = await listRecords<Service>(store, keyspace.services, 'local', { only })
-  const services = new Map(records.map((each) => [each.value.name, each]))
   const stored = await listRecords(store, keyspace.serviceStatuses, 'local')
   const statuses = new Map(stored.map(({ value }) => [value.service, value]))
+  const routed = new Set(routes.flatMap((each) => each.services))
+  const only = (name: string): boolean =>
+    routed.has(name) || statuses.get(name)?.phase === 'stopped'
+  const records = await listRecords<Service>(store, keyspace.services, 'local', { only })
+  const services = new Map(records.map((each) => [each.value.name, each]))
   const machines = valuesOf(await listRecords(store, keyspace.machines, 'local'))
   const claimedAt = new Map(hosts.map((each) => [each.value.host, each.createRevision]))
   const statusOf = (service: string) => statuses.get(service)
-  const causeOf = (service: string) => firstCauseOf(service, { statusOf, machines })
+  const projectOf = (service: string): string | undefined => {
+    const record = services.get(service)?.value
+    return record?.kind === 'counted' ? record.project : undefined
+  }
+  const causeOf = (service: string) => firstCauseOf(service, { statusOf, projectOf, machines })
   const judged = mapYielding(routes, (route) => {
     const isNew = (service: string): boolean => {
       const { value, createRevision = 0 } = services.get(service) ?? {}
@@ -46,6 +59,28 @@ export async function readJudgedRoutes(
     return { ...route, ...judgeRoute(route, { ...proxy, statusOf, causeOf, isNew }) }
   })
   return new TimeSlices(context.clock).runToEnd(judged)
+}
+
+async function readLoginFaults(
+  store: ReturnType<typeof timeSlicedReader>,
+  hosts: readonly HostRecord[],
+  routes: readonly Route[],
+): Promise<ReadonlyMap<Route, LoginFault>> {
+  const records = new Map(hosts.map((each) => [each.host, each]))
+  const secrets = new Map<string, SecretRecord | undefined>()
+  const faults = new Map<Route, LoginFault>()
+  for (const route of routes) {
+    const record = records.get(route.host)
+    for (const name of route.logins) {
+      if (!secrets.has(name))
+        secrets.set(name, (await readLocalRecord(store, keyspace.secrets, name))?.value)
+      // `openLogin` asks for the same service.
+      const user = record?.routes?.find(({ login }) => login === name)
+      const fault = user && findLoginFault({ ...record, ...user }, name, secrets.get(name))
+      if (fault !== undefined) faults.set(route, fault)
+    }
+  }
+  return faults
 }
 
 const valuesOf = <T>(records: readonly Stored<T>[]): T[] => records.map(({ value }) => value)

@@ -31,6 +31,7 @@ import {
   findRival,
   hasRoomForRoutes,
   routesIn,
+  withNewestLogins,
   withRoutes,
 } from '../../core/proxy/host-records.ts'
 import { loginsOf } from '../../base/network/logins.ts'
@@ -52,6 +53,9 @@ const putOf = (record: HostRecord): Write => ({
   value: hosts.encode(record),
 })
 
+const newestLoginsOf = (claims: readonly HostRecord[]): readonly HostRoute[] =>
+  claims.flatMap(({ newestLogins = [] }) => newestLogins)
+
 function recordOfFirstOwner(claims: readonly HostRecord[]): HostRecord | [] {
   const [first] = claims
   if (first === undefined) return []
@@ -59,7 +63,8 @@ function recordOfFirstOwner(claims: readonly HostRecord[]): HostRecord | [] {
     first,
     claims.filter((each) => isOwnedBy(first, each)).flatMap(routesIn),
   )
-  return hasRoomForRoutes(record, deploymentsPerRecordMax) ? record : []
+  if (!hasRoomForRoutes(record, deploymentsPerRecordMax)) return []
+  return withNewestLogins(record, newestLoginsOf(claims))
 }
 
 function firstBatchOf(writes: readonly Write[]): readonly Write[] {
@@ -178,7 +183,8 @@ export class ProxyController {
     if (routes.length === 0) return undefined
     const wanted = withRoutes(stored, routes)
     // The proxies still learn the other routes from their containers.
-    const record = hasRoomForRoutes(wanted, deploymentsPerRecordMax) ? wanted : stored
+    const fitting = hasRoomForRoutes(wanted, deploymentsPerRecordMax) ? wanted : stored
+    const record = withNewestLogins(fitting, newestLoginsOf(claims))
     const versions = loginsOf(record.routes).map(
       (name) => this.#model.secrets.get(name)?.modRevision ?? 0,
     )

@@ -12,17 +12,23 @@ import {
 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { legoSecrets } from '../../base/network/lego.ts'
-import { acmeAccount, placements, secrets } from '../../core/records/keyspace.ts'
+import { loginFormat, parseUsers } from '../../base/network/logins.ts'
+import { acmeAccount, hosts, placements, secrets } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas/trust.ts'
-import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
+import {
+  checkMachineMayReadSecret,
+  findLoginFault,
+  unknownSecretError,
+} from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { readProjectOfUnit } from '../cluster-state/unit-owner.ts'
 import { putEvent } from '../cluster-state/events.ts'
-import { listAll } from '../cluster-state/follow.ts'
+import { listAll, listRecords } from '../cluster-state/follow.ts'
 import {
   decideAndCommit,
   readLocalRecord,
   readRecord,
+  timeSlicedReader,
   unchanged,
 } from '../cluster-state/record-access.ts'
 import { grantsAccess } from '../cluster-state/startable-units.ts'
@@ -56,7 +62,7 @@ interface SavedSecret {
   readonly isRestarting: boolean
 }
 
-/** Rejects with JGD_NOT_FOUND for a new secret without a value, and with JGD_TOO_MANY. */
+/** Rejects with JGD_NOT_FOUND for a new secret without a value, with JGD_CONFLICT if it would close a route, and with JGD_TOO_MANY. */
 export async function saveSecret(
   context: Context,
   name: string,
@@ -76,6 +82,7 @@ export async function saveSecret(
       value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
     const isRestarting = isValueChanged && restartsUnits?.(found === undefined) === true
     const { restartVersion } = found?.value ?? {}
+    const hasUsers = value ? parseUsers(fromUtf8(value)) !== undefined : found?.value.hasUsers
     const record: SecretRecord = {
       v: 1,
       name,
@@ -86,9 +93,11 @@ export async function saveSecret(
       ...(isRestarting && {
         restartVersion: Math.max(clock.wallMs(), (restartVersion ?? 0) + 1),
       }),
+      ...(hasUsers && { hasUsers }),
       ...(patterns && { units: [...patterns] }),
       ...(project !== undefined && { project }),
     }
+    if (value !== undefined && !hasUsers) await requireNoLogin(context, record)
     const message =
       newSealed === undefined
         ? `the units that may use the secret ${name} were changed`
@@ -100,6 +109,18 @@ export async function saveSecret(
     const then = [secrets.put(record, name), event]
     return { value: { record, isValueChanged, isRestarting }, compare, then }
   })
+}
+
+/** A project's own secret never changes, so its deployment checks it. */
+async function requireNoLogin(context: Context, secret: SecretRecord): Promise<void> {
+  if (secret.project !== undefined) return
+  for (const { value } of await listRecords(timeSlicedReader(context), hosts, 'local')) {
+    const route = value.routes?.find(({ login }) => login === secret.name)
+    if (route === undefined) continue
+    if (findLoginFault({ ...value, ...route }, secret.name, secret)?.kind !== 'malformed') continue
+    const message = `the secret ${secret.name} is the login of ${value.host}, and the value is no list of users`
+    throw new JangadaError('JGD_CONFLICT', message, { hint: loginFormat })
+  }
 }
 
 async function requireCapacity({ store }: Context): Promise<void> {

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { parseUsers } from '../../../src/base/network/logins.ts'
+import { routesIn, withNewestLogins } from '../../../src/core/proxy/host-records.ts'
 import { forwardedRouterNameOf, parseRouterName } from '../../../src/core/proxy/names.ts'
 import { findAuthServer, routesOf } from '../../../src/core/proxy/routes.ts'
 import { ana, ben, containerWith, hostRecordsOf } from '../../support/site-routes.ts'
@@ -66,4 +67,18 @@ t.test('a login has only users with hashes of a bounded cost', async (t) => {
 t.test('the requests of a load balancer count for their route', async (t) => {
   const route = { owner: 'shop', host: '*.a.test', path: '/api' }
   t.same(parseRouterName(`${forwardedRouterNameOf(route)}@file`), route)
+})
+
+t.test('the newest login replaces only those of the same service and route', async (t) => {
+  const all = [
+    containerWith(1, ['a.test:80,login=old', 'a.test:80,path=/x,login=old']),
+    containerWith(2, ['a.test:80,login=new', 'a.test:80,path=/x']),
+    containerWith(3, ['a.test:80,login=other'], { service: 'shop-api@.service' }),
+  ]
+  const newest = hostRecordsOf([all[1]!]).flatMap(routesIn)
+  const hosts = hostRecordsOf(all).map((each) => withNewestLogins(each, newest))
+  t.same(
+    routesOf(hosts, all).map(({ logins }) => logins),
+    [['new', 'other'], ['old']],
+  )
 })

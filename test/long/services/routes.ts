@@ -86,10 +86,7 @@ await t.test('the login holds during an update that changes its users', async (t
     return done.signal.aborted || undefined
   })
   await update
-  t.same(
-    [...statuses].filter((each) => each !== '503'),
-    ['401'],
-  )
+  t.same([...statuses], ['401'])
   await untilServed('shop.test/admin', '-u', 'ben:secret')
   t.has(await curl('shop.test/admin', '-u', 'ana:secret'), { status: '401' })
 })

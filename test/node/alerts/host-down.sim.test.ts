@@ -95,6 +95,7 @@ t.test('a migration that hangs pages within a minute, also across an election', 
   t.same(sent(), [`firing critical: blog.test ${cause}. Next: jangada status blog-web-1`])
   t.match(await cli('status'), `problems:\n  blog.test ${cause}`)
   t.match(await cli('status'), /in progress:\n  blog-web is progressing \(began 1m\ds ago\)/)
+  t.match(await cli('status --json'), /"host": "blog.test"[^}]*"state": "down"/)
   t.match(await cli('doctor'), `a host name of blog ${cause}`)
 })
 
@@ -140,6 +141,24 @@ t.test('the alert names the database and its lost machine, despite a drain', asy
   t.match(await cli('hosts'), cause)
 })
 
+t.test('the alert names the command that starts a stopped database', async (t) => {
+  const { cluster, cli, up, sent, sicken } = await start(t, 1)
+  await up('shop', { app: { ...site('shop'), depends_on: ['db'] }, db: plain })
+  await cli('compose stop db')
+  sicken('shop-app')
+  await cluster.runFor(40_000)
+  t.match(sent(), [/shop-db is stopped. Next: jangada compose -p shop start db$/])
+  t.match(await cli('compose -p shop start db'), /shop-db-1: running[^]*exit code 0/)
+})
+
+t.test('a table has only two URLs of a service with many paths', async (t) => {
+  const { cli, up } = await start(t, 1)
+  const routes = ['/a', '/b', '/c'].map((each) => ({ host: 'a.test', port: 80, path: each }))
+  await up('shop', { web: { ...plain, 'x-hosts': [...routes, 'a.test:80'] } })
+  t.match(await cli('compose ps'), ' https://a.test, https://a.test/a, +2 ')
+  t.match(await cli('compose ps --full'), 'https://a.test/c')
+})
+
 t.test('a second outage does not wait a minute for the notification of the first', async (t) => {
   const { cluster, up, sent, sicken } = await start(t, 1)
   await up('shop', { a: site('a'), b: site('b') })
@@ -166,6 +185,7 @@ t.test('a drain shows its age, and is a problem after an hour without progress',
   await request(cluster, 'POST', '/v1/machines/m1/drain', {})
   await cluster.runFor(30_000)
   t.match(await cli('status'), /in progress:\n  the drain of m1 is not complete \(began 30s ago\)/)
+  t.match(await cli('status --json'), /"operations": [^]*the drain of m1/)
 
   // Skip the hour.
   const rule = 'JangadaOperationStalled'

@@ -7,6 +7,7 @@ import { isProxyUnit } from '../../../src/base/network/proxy.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { hosts } from '../../../src/core/records/keyspace.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import { sleep } from '../../../src/ports/clock.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -420,15 +421,15 @@ t.test('a container whose file has a login is never served without it', async (t
   check(() => {
     for (const each of cluster.machines) files.add(fileOn(each) ?? '')
   })
+  await store(ben)
   t.has(await up('shop', { web: guarded }, { secrets: { staff: { external: true } } }), { code: 0 })
-  t.ok(await untilServed('shop.test', 0), 'the secret is missing')
   for (const user of [ana, ben]) {
     await store(user)
     t.ok(await allHave(user))
   }
   t.match((await cli('secret rm staff')).text, /uses the secret staff/)
-  await store('no users')
-  t.ok(await untilServed('shop.test', 0))
+  await cli('secret rm staff --force')
+  t.ok(await untilServed('shop.test', 0), 'the secret is missing')
   await store(ana)
   await allHave(ana)
   for (const machine of cluster.machines) {
@@ -441,6 +442,11 @@ t.test('a container whose file has a login is never served without it', async (t
   }
   await store(ana, { allowed: ['project/blog'] })
   t.ok(await untilServed('shop.test', 0), 'the project may no longer use the secret')
+  t.match((await cli('hosts')).text, 'down: the secret of its login is not allowed for shop-web')
+  await store('no users')
+  await cli('secret allow staff project/shop')
+  t.ok(await untilServed('shop.test', 0))
+  t.match((await cli('hosts')).text, 'down: the secret of its login is no list of users')
 
   const secrets = { staff: { content: ben.replaceAll('$', '$$$$') } }
   t.has(await up('shop', { web: guarded }, { secrets }), { code: 0 })
@@ -453,4 +459,64 @@ t.test('a container whose file has a login is never served without it', async (t
     [...files].filter((each) => each.includes(':9000') && !each.includes('basicAuth')),
     [],
   )
+})
+
+t.test('an unusable login is refused, and a forced one is down', async (t) => {
+  const { cluster, cli, up } = await start(t, { machines: 1 })
+  const guarded = { ...web([]), 'x-hosts': [{ host: 'shop.test', port: 9000, login: 'staff' }] }
+  const store = (value: string) => request(cluster, 'PUT', '/v1/secrets/staff', { value })
+  const deploy = () => up('shop', { web: guarded }, { secrets: { staff: { external: true } } })
+  t.match(await deploy(), { code: 1, text: 'the login of shop.test, does not exist' })
+  await store('no users')
+  t.match(await deploy(), { code: 1, text: 'the login of shop.test, is no list of users' })
+  const put = (url: string, body: object) => {
+    const machine = cluster.machines[0]!
+    const call = { method: 'PUT', url, body, client: cluster.rootOn(machine) }
+    return cluster.time.runUntilSettled(callApi(machine.process!.server!.api, call), timeoutMs)
+  }
+  const file = unitFile('OverlayNetwork=a\nServiceHost=a.test:80,login=staff')
+  t.has(await put('/v1/units/a.service', { file, desired: 'inactive' }), { status: 409 })
+  await store(ben)
+  t.has(await deploy(), { code: 0 })
+  t.has(await put('/v1/secrets/staff', { value: '# nobody' }), { status: 409 })
+  await cli('secret rm staff --force')
+  t.match(
+    (await cli('status')).text,
+    /down: the secret of its login does not exist\n.*secret set staff/,
+  )
+  t.match(await deploy(), { code: 1, text: 'shop.test is down' }, 'a known login is not refused')
+})
+
+t.test('a deployed password applies without a gap, even if its update pauses', async (t) => {
+  const { cluster, cli, up, proxies, untilServed, check } = await start(t)
+  const routes = [{ host: 'shop.test', port: 80, login: 'staff' }]
+  const deploy = (user: string, isHealthy: boolean) =>
+    up(
+      'shop',
+      { web: { ...web([], isHealthy), 'x-hosts': routes } },
+      { secrets: { staff: { content: user.replaceAll('$', '$$$$') } } },
+    )
+  const usersOn = (machine: SimulatedMachine): string =>
+    [ana, ben].filter((user) => fileOn(machine)?.includes(user)).join()
+  await deploy(ana, true)
+  await untilServed('shop.test', 2)
+  const machines = proxies()
+  // The proxies learn of the new login long before they get its users.
+  for (const { process } of machines) {
+    const core = process!.core!
+    const fetchLogin = core.fetchLogin.bind(core)
+    core.fetchLogin = (login) => sleep(process!.clock, 500).then(() => fetchLogin(login))
+  }
+  const seen = new Set<string>()
+  check(() => {
+    for (const each of machines)
+      seen.add(fileOn(each)?.includes('weighted') ? usersOn(each) : '503')
+  })
+  t.has(await deploy(ben, false), { code: 1 })
+  await cluster.runFor(3000)
+  t.same(machines.map(usersOn), [ben, ben])
+  t.has(await cli('compose rollback'), { code: 0 })
+  await cluster.runFor(3000)
+  t.same(machines.map(usersOn), [ana, ana])
+  t.same([...seen], [ana, ben])
 })

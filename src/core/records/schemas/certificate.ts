@@ -30,6 +30,10 @@ export const hostSchema = Type.Object({
   project: Type.Optional(text),
   /** Those of all files that the owner runs or waits for. The default is the whole name for `service`. */
   routes: Type.Optional(Type.Array(hostRouteSchema)),
+  /** The logins in the newest file of each service. They replace those of its other files. Only the leader sets them. */
+  newestLogins: Type.Optional(
+    Type.Array(Type.Object({ service: text, path: Type.Optional(text), login: text })),
+  ),
   /** Changes with the secrets of the routes' logins, which a worker may not watch. */
   loginsVersion: Type.Optional(text),
 })

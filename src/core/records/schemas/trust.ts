@@ -199,6 +199,8 @@ export const secretSchema = Type.Object({
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */
   project: Type.Optional(text),
+  /** The value is a list of users, as the login of a route needs it. */
+  hasUsers: Type.Optional(Type.Literal(true)),
   /** Contains the secret, its name and the encryption header. Base64 makes them a third longer. */
   sealed: Type.String({ maxLength: 90_000 }),
 })

@@ -133,7 +133,7 @@ export class ProxyRoutes {
     if (!inputs.logins.isRead || inputs.settings.revision === undefined) return
     const node = `${overlayAddressOf(subnet)}:${plainPort}`
     const text = routesText({
-      hosts: inputs.hosts.values,
+      hosts: inputs.hosts.values.map(inputs.logins.withReadLogins),
       endpoints,
       usersOf: inputs.logins.usersOf,
       trustedRanges: proxySettingsOf(inputs.settings.get('cluster')?.value).trustedRanges,

@@ -30,7 +30,7 @@ const hostRowSchema = namedSchema('HostRow', 'One route of a host name.', {
   ready: integer('The number of containers that get its requests.'),
   state: oneOf(
     [...routeStates],
-    '`down`: no container or no proxy is ready. `starting`: the same during a first deployment that has neither ' +
+    '`down`: no container or no proxy is ready, or its login is unusable. `starting`: not ready during a first deployment that has neither ' +
       'failed nor stalled. `stopped`: a user has stopped its services.',
   ),
   cause: Type.Optional(
@@ -91,7 +91,8 @@ async function listHosts(context: ApiContext, permissions: Permissions): Promise
       ready: servers.length,
       state,
       ...(cause && { cause: redactOthers(cause.text) }),
-      ...(cause && unitNamesIn(cause.next).every(isVisible) && { next: cause.next }),
+      ...(cause &&
+        unitNamesIn(`${cause.text} ${cause.next}`).every(isVisible) && { next: cause.next }),
       certificate: assertPresent(certificates.get(host), 'the state of a certificate'),
     }),
   )

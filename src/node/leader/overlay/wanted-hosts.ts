@@ -4,8 +4,7 @@ import { serviceOf } from '../../../base/units/services.ts'
 import type { HostRecord } from '../../../core/records/schemas/certificate.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { claimOf } from '../../../core/proxy/host-records.ts'
-import type { ServiceHost } from '../../../base/network/overlay.ts'
+import { claimOf, routesIn, withNewestLogins } from '../../../core/proxy/host-records.ts'
 
 export class WantedHosts {
   readonly #model: ClusterModel
@@ -13,7 +12,7 @@ export class WantedHosts {
   readonly #services = new Set<string>()
   /** The names of units and services. */
   readonly #changed = new Set<string>()
-  /** Pairs each unit or service with its claims, which are results of `claimOf` as JSON. */
+  /** Pairs each unit or service with its claims, which are results of `#claimsOf` as JSON. */
   readonly #claimants = new Pairs()
   /** Invariant: has exactly the claims of `#claimants`. */
   readonly #claims = new Set<string>()
@@ -51,9 +50,7 @@ export class WantedHosts {
 
   #update(name: string): void {
     const service = serviceOf(name)
-    const wanted = new Set(
-      this.#hostsOf(name).map((line) => JSON.stringify(claimOf({ service }, line))),
-    )
+    const wanted = new Set(this.#claimsOf(name).map((claim) => JSON.stringify(claim)))
     for (const claim of [...this.#claimants.secondsOf(name), ...wanted]) {
       this.#claimants.set(name, claim, wanted.has(claim))
       const [claimant] = this.#claimants.firstsOf(claim)
@@ -65,18 +62,23 @@ export class WantedHosts {
     if (revision === undefined && this.#model.revision !== undefined) this.#services.delete(service)
   }
 
-  #hostsOf(name: string): readonly ServiceHost[] {
+  #claimsOf(name: string): readonly HostRecord[] {
     const { services, units, revisions } = this.#model
     const record = services.get(name)?.value
     const target =
       record?.kind === 'counted' && record.desired !== 'removed' ? record.target : undefined
     const unit = name.includes('@.') ? undefined : units.get(name)?.value
+    const service = serviceOf(name)
+    const isCounted = services.get(service)?.value.kind === 'counted'
+    const newest = isCounted ? target : (unit?.next ?? unit)
     return [target, unit, unit?.next, ...(unit?.behind ?? [])].flatMap((version) => {
       const revision = version?.revision
-      const file = revision && revisions.get(serviceOf(name), revision)?.value.file
+      const file = revision && revisions.get(service, revision)?.value.file
       if (!revision || !file) return []
       const { overlay } = unitFileOf({ name, revision, hash: '', file })
-      return overlay?.hosts ?? []
+      const claims = (overlay?.hosts ?? []).map((line) => claimOf({ service }, line))
+      if (version !== newest) return claims
+      return claims.map((claim) => withNewestLogins(claim, routesIn(claim)))
     })
   }
 }

@@ -13,7 +13,7 @@ import type {
 } from '../../../core/rollout/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { ResponseCollector } from './responses.ts'
+import type { ResponseCollector } from './responses.ts'
 
 export function readSituation(
   model: ClusterModel,

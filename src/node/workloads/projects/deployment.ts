@@ -56,7 +56,7 @@ import {
 import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
 import { type Permissions, reservedNameError } from '../permissions.ts'
 import { nextEntry, readOutcome, type Restoration } from '../history.ts'
-import { checkFile, requireName } from '../units/decisions.ts'
+import { checkFile, requireName, requireUsableLogins } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
 import {
@@ -154,7 +154,11 @@ export async function decideDeployment(
   const removals = dropped.map((each) => decideRequest(project, current, each, 'removed'))
   const all = [...decisions, ...removals]
   // A refusal of an automatic rollback would leave the failed revision in place.
-  if (!restores?.failure) await requireSpaceForReplicas(context, sumOf(all, addedReplicas))
+  if (!restores?.failure) {
+    await requireSpaceForReplicas(context, sumOf(all, addedReplicas))
+    for (const { spec } of files)
+      await requireUsableLogins(context, context.permissions, { ...spec, project })
+  }
   const warnings = await checkInterruptions(context, deployment, specs, all)
   const response = {
     number: current.number,

@@ -10,6 +10,7 @@ import {
   services,
   serviceStatuses,
   units,
+  hosts,
 } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
@@ -23,6 +24,7 @@ import type { Operation } from '../../../core/store/types.ts'
 import {
   checkUnitMayUseSecret,
   checkLimitedTokenMayUseSecret,
+  findLoginFault,
 } from '../../../core/trust/secret-access.ts'
 import { InstanceParser } from '../../../core/units/instances.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
@@ -69,7 +71,7 @@ import { listNames } from '../../../base/text/text.ts'
 import { eventUnitsMax } from '../../../core/records/schemas/event.ts'
 import { claimHosts, type HostClaims } from '../hosts.ts'
 import { requireUnambiguous, shortMachineIdsOf } from './short-machine-ids.ts'
-import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
+import { loginsOf, secretsAndLoginsOf } from '../../../base/network/logins.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -360,6 +362,8 @@ export async function decideNew(
     await requireStartFirstHolds(context, permissions, name, [
       { current: found.value, next: moved },
     ])
+  if (!source.restores?.failure && kind !== 'template' && checked.spec.runsAs === 'container')
+    await requireUsableLogins(context, permissions, checked.spec)
   const waits = isUpdate && (rules.update !== undefined || isOrdered(rules))
   const turn = desired === 'launched' ? firstTurn(rules) : undefined
   const record = waits
@@ -522,6 +526,34 @@ export async function requireSecretAccess(
         ? checkUnitMayUseSecret(unit, record ?? { name })
         : checkLimitedTokenMayUseSecret(limits, unit.name, name, record)
     if (refusal !== undefined) throw refusal
+  }
+}
+
+/**
+ * Throws JGD_CONFLICT if a new login would close its route. A login that the host name already has passes, so that its
+ * fault blocks no other change.
+ */
+export async function requireUsableLogins(
+  context: StoreContext,
+  permissions: Permissions,
+  unit: Pick<ContainerUnitSpec, 'name' | 'project' | 'secrets' | 'overlay'>,
+): Promise<void> {
+  const { store } = context
+  const owner = { service: serviceOf(unit.name), ...(unit.project && { project: unit.project }) }
+  for (const { host, login } of unit.overlay?.hosts ?? []) {
+    if (login === undefined) continue
+    const fault = findLoginFault(
+      owner,
+      login,
+      (await readLocalRecord(store, secrets, login))?.value,
+    )
+    if (fault === undefined) continue
+    const record = (await readLocalRecord(store, hosts, host))?.value
+    if (loginsOf(record?.routes).includes(login)) continue
+    // A limited token must learn nothing about the secrets of others.
+    await requireSecretAccess(context, permissions, unit)
+    const message = `the secret ${login}, which is the login of ${host}, ${fault.text}`
+    throw new JangadaError('JGD_CONFLICT', message, { hint: fault.next })
   }
 }
 

@@ -52,8 +52,10 @@ export const status = defineCommand({
     if (units.length > 0) return printUnitStatus(args, units, lines)
     const node = openNode(args)
     const report = await readStatus(node, !args.json)
-    const details = args.json ? {} : await readDetails(node, report)
-    printResult(args, report, clusterLines(report, details, environment.wallMs()))
+    const details = await readDetails(node, report, !args.json)
+    const { hosts = null, operations = null } = details
+    const result = { ...report, hosts, operations }
+    printResult(args, result, clusterLines(report, details, environment.wallMs()))
   },
 })
 
@@ -89,10 +91,14 @@ function ignoreRefusal(error: unknown): undefined {
 }
 
 /** A node without a quorum may reach no member, and each request would then wait for one. */
-async function readDetails(node: NodeClient, report: Report): Promise<Details> {
+async function readDetails(
+  node: NodeClient,
+  report: Report,
+  withWhatIf: boolean,
+): Promise<Details> {
   if (report.stale !== false) return {}
   return {
-    whatIf: await readWhatIfRows(node, report),
+    whatIf: withWhatIf ? await readWhatIfRows(node, report) : [],
     hosts: (await node.listHosts().catch(ignoreRefusal))?.hosts,
     operations: (await node.listOperations().catch(ignoreRefusal))?.operations,
   }

@@ -114,13 +114,24 @@ const dockerJsonOf = (project: ProjectRow, row: ProjectRow['units'][number]): st
     Status: statusText(row),
     Health: row.health ?? '',
     ExitCode: exitCodeOf(row) ?? 0,
-    Ports: portsText(project, row),
+    Ports: portsText(project, row, true),
     Machine: row.machineName ?? '',
   })
+
+/** A cell has this many URLs, unless `--full` is given. */
+const urlsMax = 2
+
+/** Prefers short URLs, so that a host name comes before its paths. */
+function fewUrls(urls: readonly string[]): readonly string[] {
+  if (urls.length <= urlsMax) return urls
+  const shortest = urls.toSorted((a, b) => a.length - b.length).slice(0, urlsMax)
+  return [...shortest, `+${urls.length - urlsMax}`]
+}
 
 const portsText = (
   { services }: ProjectRow,
   { service, machineAddress }: ProjectRow['units'][number],
+  full: boolean,
 ): string => {
   const { ports = [], hosts = [] } = { ...services.find((each) => each.service === service) }
   const published = ports.map((port) =>
@@ -128,7 +139,8 @@ const portsText = (
       ? `${machineAddress}:${port}`
       : port.replace(/^\*(?!:|127\.)/, ''),
   )
-  return [...hosts.map(({ url }) => url), ...published].join(', ')
+  const urls = hosts.map(({ url }) => url)
+  return [...(full ? urls : fewUrls(urls)), ...published].join(', ')
 }
 
 const canaryLines = ({ services }: ProjectRow): readonly string[] =>
@@ -149,7 +161,8 @@ export function printContainers(
   project: ProjectRow,
   emptyMessage = `The project ${project.name} has no containers.`,
 ): void {
-  const portsOf = (row: ProjectRow['units'][number]): string => portsText(project, row)
+  const portsOf = (row: ProjectRow['units'][number], full = false): string =>
+    portsText(project, row, full)
   const columns: readonly Column<ProjectRow['units'][number]>[] = [
     { name: 'name', cell: ({ name }) => containerNameOf(name) },
     { name: 'unit', isExtra: true, isVerbatim: true, cell: ({ name }) => name },

@@ -1526,7 +1526,7 @@ export interface HostRow {
   redirect?: string
   /** The number of containers that get its requests. */
   ready: number
-  /** `down`: no container or no proxy is ready. `starting`: the same during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. */
+  /** `down`: no container or no proxy is ready, or its login is unusable. `starting`: not ready during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. */
   state: 'up' | 'starting' | 'stopped' | 'down'
   /** Why it is `down` or `starting`: the first cause, such as a database. */
   cause?: string

@@ -41,6 +41,7 @@ import {
   startRun,
   storeSecret,
 } from './two-projects.ts'
+import { ana } from '../../../support/site-routes.ts'
 
 const neighbours = {
   'shop-admin': [
@@ -246,7 +247,7 @@ t.test('nothing that the token for a project deploys reaches its neighbours', as
     assert.equal((await deploy(node, project, all)).value.error, undefined)
   const left = { name: 'shop_old_data', unit: 'shop_old-db@1.service', machine: ids.n1 }
   node.store.put(volumes.put({ v: 1, ...left, driver: 'local', sinceMs: 0 }, ids.n1, left.name))
-  await node.ask('PUT', '/v1/secrets/key', { value: 'x', allowed: ['shop-*'] })
+  await node.ask('PUT', '/v1/secrets/key', { value: ana, allowed: ['shop-*'] })
   const theirSecret = await storeSecret(node, 'shop-admin')
   const before = theirRecords(node)
   const outcomes = { accepted: 0, refused: 0 }

@@ -13,6 +13,7 @@ import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { memoryBlobs } from '../../workloads/jobs/memory-blobs.ts'
 import { ids, machine, makeNode, type Node, unitFile } from '../fixture.ts'
 import { startRollouts } from '../rollouts.ts'
+import { ana } from '../../../support/site-routes.ts'
 
 export type Client = Pick<Node, 'ask'>
 
@@ -39,7 +40,7 @@ export async function deploy({ ask }: Client, project: string, services: readonl
 }
 
 export async function storeSecret({ ask }: Client, project: string): Promise<string> {
-  const secrets = [{ name: 'key', value: toBase64(utf8('x')) }]
+  const secrets = [{ name: 'key', value: toBase64(utf8(ana)) }]
   return (await ask('POST', `/v1/projects/${project}/secrets`, { secrets })).value.names[0]
 }
 
