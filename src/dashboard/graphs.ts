@@ -1,7 +1,12 @@
 /** The graphs of a page. Without JavaScript, each graph shows only its latest and its highest value. */
 import { h } from 'preact'
 import { useContext, useEffect, useRef, useState } from 'preact/hooks'
-import { type Graph, type GraphRange, graphRangeSeconds } from '../node/api/dashboard/views.ts'
+import {
+  type Graph,
+  type GraphRange,
+  graphRangeSeconds,
+  type RequestGraphs,
+} from '../node/api/dashboard/views.ts'
 import { type Browser, InBrowser, CurrentPage } from './context.ts'
 import { urlOf, valueText } from './format.ts'
 import { type Markup, tags } from './html.ts'
