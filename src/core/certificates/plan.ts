@@ -80,6 +80,13 @@ function hasOutlivedFailures(
   return certificate.storedMs > attempts.failures.lastMs && isCurrent(certificate, facts)
 }
 
+/** A renewal that keeps failing must not hold up new names for good. */
+const urgentAttemptsMax = 3
+
+/** A renewal goes before all new names, so that those of one project cannot make the certificates of others expire. */
+const isUrgent = ({ certificate, attempts }: HostFacts): boolean =>
+  certificate !== undefined && (attempts?.failures?.count ?? 0) < urgentAttemptsMax
+
 /**
  * Without a ready proxy an HTTP challenge would fail, so it begins only if an operator has asked for it. DNS challenges
  * take turns: a wildcard and its domain share one TXT record, and some providers can only replace a whole zone. A
@@ -92,7 +99,9 @@ function chooseStarts(
 ): readonly HostFacts[] {
   const rankOf = ({ host, attempts }: HostFacts): number =>
     2 * (attempts?.failures?.count ?? 0) + (host.startsWith('*.') ? 0 : 1)
-  const sorted = due.toSorted((a, b) => rankOf(a) - rankOf(b))
+  const sorted = due.toSorted(
+    (a, b) => Number(isUrgent(b)) - Number(isUrgent(a)) || rankOf(a) - rankOf(b),
+  )
   const isDnsBusy = orders.some((each) => challengeOf(each) === 'dns')
   const nextDns = isDnsBusy ? undefined : sorted.find(({ challenge }) => challenge === 'dns')
   return sorted

@@ -178,6 +178,14 @@ t.test('DNS challenges need no proxy, and take turns beside the HTTP challenges'
   t.same(plan({ dns, orders: [order()] }).obsolete.orders, [host], 'or on')
 })
 
+t.test('a renewal goes before new names, unless it keeps failing', async (t) => {
+  const fresh = '*.blog.jangada.dev'
+  const facts = { dns, hosts: [fresh, host], certificates: [certificate()], nowMs: 60 * dayMs }
+  t.same(plan(facts).start, [host])
+  t.same(plan({ ...facts, attempts: failed(2, 0) }).start, [host])
+  t.same(plan({ ...facts, attempts: failed(3, 0) }).start, [fresh])
+})
+
 t.test('an ordered wildcard serves the names below it, and ends their failures', async (t) => {
   const certificates = [certificate(wildcardHost, { storedMs: 1 })]
   const facts = { dns, certificates, attempts: failed(3, 0) }
