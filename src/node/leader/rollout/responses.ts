@@ -118,8 +118,9 @@ function addInterval(series: Series, answers: ReadonlyMap<string, Counts>): void
     counters.set(machine, own)
     const earlier = series.counters.get(machine)
     if (earlier === undefined) continue
+    const byRevision = new Map(earlier.map((each) => [each.revision, each]))
     for (const { revision, total, failed } of own) {
-      const before = earlier.find((each) => each.revision === revision) ?? noResponses
+      const before = byRevision.get(revision) ?? noResponses
       const added = { total: total - before.total, failed: failed - before.failed }
       // The counters of a node begin again when it restarts.
       if (added.total > 0 && added.failed >= 0)
