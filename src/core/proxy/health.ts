@@ -1,7 +1,7 @@
 /** Judges whether clients get an answer from a route. Alerts, commands and the dashboard all show this verdict. */
-import { isUnderPath, proxyService, splitUrl } from '../../base/network/proxy.ts'
+import { proxyService } from '../../base/network/proxy.ts'
 import { isStalled, isStuck } from '../../base/units/services.ts'
-import { findAuthServer, type Route } from './routes.ts'
+import { findAuthRoute, findAuthServer, type Route } from './routes.ts'
 import type { FirstCause, RouteHealth } from '../../base/network/route-health.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 
@@ -45,11 +45,10 @@ export function judgeRoute(route: Route, facts: RouteFacts): RouteHealth {
 
 /** The proxy closes a route whose forward authentication does not answer. */
 function judgeAuth(route: Route, url: string, facts: RouteFacts): RouteHealth {
-  const { host, path } = splitUrl(url)
-  const auth = facts.routesByHost.get(host)?.findLast((each) => isUnderPath(path, each.path))
+  const auth = findAuthRoute(facts.routesByHost, url)
   const [service] = auth?.owner === route.owner && !hasAnswer(auth) ? auth.services : []
   if (service !== undefined) return judgeService(service, facts.isNew(service), facts)
-  const text = 'no route serves the URL of its forward authentication'
+  const text = 'its forward authentication needs a route with exactly the name and path of its URL'
   return {
     state: 'down',
     cause: { service: route.services[0] ?? '', text, next: 'jangada docs host-names' },

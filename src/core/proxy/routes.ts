@@ -6,7 +6,7 @@
  * a machine may learn of either first.
  */
 import type { ServiceHost } from '../../base/network/overlay.ts'
-import { isOwnedBy, isUnderPath, splitUrl, wildcardOver } from '../../base/network/proxy.ts'
+import { isOwnedBy, splitUrl, wildcardOver } from '../../base/network/proxy.ts'
 import type { HostRecord, HostRoute } from '../records/schemas/certificate.ts'
 import type { EndpointRecord } from '../records/schemas/overlay.ts'
 import { routesIn } from './host-records.ts'
@@ -89,6 +89,19 @@ export const isProtected = ({ allowLists, logins, forwardAuths }: Route): boolea
   allowLists.length + logins.length + forwardAuths.length > 0
 
 /**
+ * The route with exactly the URL's name and path. With a shorter path, an application would stand in for a removed
+ * authentication server, and its 200 would let everybody in.
+ */
+export function findAuthRoute(
+  routesByHost: ReadonlyMap<string, readonly Route[]>,
+  url: string,
+): Route | undefined {
+  const { host, path } = splitUrl(url)
+  const wanted = path.replace(/\/$/, '') || '/'
+  return routesByHost.get(host)?.find((each) => each.path === wanted)
+}
+
+/**
  * A container of the same owner as `asker` that serves the URL, and the path and query that it expects. The proxy never resolves the
  * URL's name, so a project cannot make it call the node, its own private port, or the containers of others.
  */
@@ -98,10 +111,10 @@ export function findAuthServer(
   url: string,
 ): { readonly server: Server; readonly target: string } | undefined {
   const { host, path, query } = splitUrl(url)
-  const route = routesByHost.get(host)?.findLast((each) => isUnderPath(path, each.path))
+  const route = findAuthRoute(routesByHost, url)
   const server = route?.servers[0]
   if (server === undefined || route?.owner !== asker.owner) return undefined
-  // The application must not stand in for a missing route, because its 200 would let everybody in.
+  // Such a route leads to the application itself.
   if (route.forwardAuths.length > 0 || (host === asker.host && route.path === '/')) return undefined
   const rest = server.stripsPath ? path.slice(route.path.length) : path
   return { server, target: (rest || '/') + query }

@@ -16,6 +16,10 @@ type Section = Record<string, object>
 
 interface Draft extends AccessInput {
   readonly routesByHost: ReadonlyMap<string, readonly Route[]>
+  /** The services with a protected route. Their other routes lead to the same containers. */
+  readonly protectedServices: ReadonlySet<string>
+  /** The services with forward authentication on a route. They believe `userHeaders` on all routes. */
+  readonly servicesWithUsers: ReadonlySet<string>
   readonly routers: Section
   readonly services: Section
   readonly middlewares: Section
@@ -27,7 +31,7 @@ const noServers = { loadBalancer: { passHostHeader: true, servers: [] } }
 const unverified = { insecureSkipVerify: true }
 export const dialTimeout = '2s'
 const https = { entryPoints: ['https'], tls: {} }
-/** Where Authelia and oauth2-proxy name the user. Traefik removes these headers from the client's request. */
+/** Where Authelia and oauth2-proxy name the user. */
 const userHeaders = [
   ...['User', 'Groups', 'Email', 'Name'].map((each) => `Remote-${each}`),
   ...['User', 'Groups', 'Email', 'Preferred-Username'].map((each) => `X-Auth-Request-${each}`),
@@ -47,12 +51,23 @@ export function traefikRoutesOf(routes: readonly Route[], access: AccessInput) {
     refuse: { ipAllowList: { sourceRange: ['255.255.255.255'], rejectStatusCode: 400 } },
   }
   const routesByHost = Map.groupBy(routes, ({ host }) => host)
-  const draft = { ...access, routesByHost, routers, services, middlewares }
+  const draft = {
+    ...access,
+    routesByHost,
+    protectedServices: servicesOf(routes.filter(isProtected)),
+    servicesWithUsers: servicesOf(routes.filter(({ forwardAuths }) => forwardAuths.length > 0)),
+    routers,
+    services,
+    middlewares,
+  }
   for (const route of routes) addRoute(draft, route)
-  for (const [host, own] of routesByHost) refuseAmbiguousPaths(draft, host, own)
+  for (const [host, own] of routesByHost) addRefusals(draft, host, own)
   const serversTransports = { unverified: { ...unverified, forwardingTimeouts: { dialTimeout } } }
   return { routers, services, middlewares, serversTransports }
 }
+
+const servicesOf = (routes: readonly Route[]): ReadonlySet<string> =>
+  new Set(routes.flatMap(({ services }) => services))
 
 /** Of all characters of names and paths, only the dot has a meaning in a regular expression. */
 const literal = (text: string): string => text.replaceAll('.', '[.]')
@@ -81,7 +96,9 @@ function addRoute(draft: Draft, route: Route): void {
   const priority = priorityOf(route.host, route.path.length) + (isProtected(route) ? 2 : 0)
   const checks = addAuthentication(draft, route)
   draft.services[name] = checks && route.servers.length > 0 ? addBackends(draft, route) : noServers
-  const steps = checks ? [...checks, ...addRedirect(draft, route)] : []
+  const steps = checks
+    ? [...dropUserHeaders(draft, route), ...checks, ...addRedirect(draft, route)]
+    : []
   const routerWith = (router: string, ipStrategy?: object) => {
     const lists = route.allowLists.map((sourceRange, at) =>
       addMiddleware(draft, `${router}+allow${at}`, { ipAllowList: { sourceRange, ipStrategy } }),
@@ -107,6 +124,12 @@ function addRoute(draft: Draft, route: Route): void {
 function addMiddleware({ middlewares }: Draft, name: string, middleware: object): string {
   middlewares[name] = middleware
   return name
+}
+
+function dropUserHeaders(draft: Draft, { services }: Route): string[] {
+  if (!services.some((each) => draft.servicesWithUsers.has(each))) return []
+  const customRequestHeaders = Object.fromEntries(userHeaders.map((name) => [name, '']))
+  return [addMiddleware(draft, 'anonymous', { headers: { customRequestHeaders } })]
 }
 
 /** Returns the names of the middlewares. Undefined if one of them lacks its users or its server. */
@@ -189,12 +212,22 @@ const otherSeparator = String.raw`//|\\|%2f|%5c|;|%3b|[\x00-\x1f]`
  * The proxy does not clean paths. Where the path decides something, it refuses those that a container could read as
  * belonging to another route. A server for forward authentication may have rules for paths too.
  */
-function refuseAmbiguousPaths(draft: Draft, host: string, routes: readonly Route[]): void {
-  if (routes.every(({ path, forwardAuths }) => path === '/' && forwardAuths.length === 0)) return
+function ambiguousPathRules(routes: readonly Route[]): string[] {
+  if (routes.every(({ path, forwardAuths }) => path === '/' && forwardAuths.length === 0)) return []
   const pattern = routes.some(isProtected) ? `${dotSegment}|${otherSeparator}` : dotSegment
+  return [`PathRegexp(\`(?i)${pattern}\`)`]
+}
+
+/** The proxy checks no requests within an upgraded connection. HTTP/2 over TLS needs no upgrade (RFC 9113, 3.2). */
+const http2UpgradeRule = 'HeaderRegexp(`Upgrade`, `(?i)h2`)'
+
+function addRefusals(draft: Draft, host: string, routes: readonly Route[]): void {
+  const rules = ambiguousPathRules(routes)
+  if (!servicesOf(routes).isDisjointFrom(draft.protectedServices)) rules.push(http2UpgradeRule)
+  if (rules.length === 0) return
   draft.routers[`own_refuse+${host}`] = {
     ...https,
-    rule: `${hostRule(host)} && PathRegexp(\`(?i)${pattern}\`)`,
+    rule: `${hostRule(host)} && (${rules.join(' || ')})`,
     priority: priorityOf(host, longerThanAnyPath),
     middlewares: ['refuse'],
     service: 'own_closed',

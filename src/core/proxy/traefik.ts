@@ -56,7 +56,7 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
     // By default, the redirect also takes the ACME challenges.
     '--entrypoints.http.http.redirections.entrypoint.priority=1',
     '--entrypoints.https.address=:8443',
-    // Traefik would turn `//` into `/`, and `;` in a query into `&`. `refuseAmbiguousPaths` protects the routes instead.
+    // Traefik would turn `//` into `/`, and `;` in a query into `&`. `ambiguousPathRules` protects the routes instead.
     '--entrypoints.https.http.sanitizepath=false --entrypoints.https.http.encodequerysemicolons=true',
     ...(trustedRanges.length > 0
       ? [`--entrypoints.https.forwardedheaders.trustedips=${trustedRanges.join()}`]

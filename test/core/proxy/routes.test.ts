@@ -2,6 +2,7 @@ import t from 'tap'
 import { parseUsers } from '../../../src/base/network/logins.ts'
 import { forwardedRouterNameOf, parseRouterName } from '../../../src/core/proxy/names.ts'
 import { findAuthServer, routesOf } from '../../../src/core/proxy/routes.ts'
+import { traefikRoutesOf } from '../../../src/core/proxy/traefik-routes.ts'
 import { ana, ben, containerWith, hostRecordsOf } from '../../support/site-routes.ts'
 
 const open = containerWith(1, ['a.test:80'])
@@ -51,10 +52,37 @@ t.test("forward authentication reaches only the owner's own server", async (t) =
   const byHost = Map.groupBy(routesOf(hostRecordsOf(all), all), ({ host }) => host)
   const find = (url: string) =>
     findAuthServer(byHost, { owner: 'shop', host: 'a.test', path: '/admin' }, `https://${url}`)
-  t.has(find('a.test/auth/check?a=b'), { server: { port: 81 }, target: '/check?a=b' })
+  t.has(find('a.test/auth/?a=b'), { server: { port: 81 }, target: '/?a=b' })
   t.has(find('auth.test'), { server: { port: 81 }, target: '/' })
-  for (const url of ['blog.test', 'localhost', 'a.test/authx', 'x.a.test', 'b.test'])
+  for (const url of ['blog.test', 'localhost', 'a.test', 'a.test/authx', 'x.a.test', 'b.test'])
     t.equal(find(url), undefined, url)
+})
+
+t.test('no shorter path stands in for a removed authentication server', async (t) => {
+  const site = containerWith(1, ['a.test:80', 'a.test:80,path=/app'])
+  const asker = { owner: 'shop', host: 'admin.a.test', path: '/' }
+  for (const path of ['/verify', '/app/verify']) {
+    const find = (...all: (typeof site)[]) => {
+      const byHost = Map.groupBy(routesOf(hostRecordsOf(all), all), ({ host }) => host)
+      return findAuthServer(byHost, asker, `https://a.test${path}`)
+    }
+    const auth = containerWith(2, [`a.test:81,path=${path}`])
+    t.has(find(site, auth), { server: { port: 81 }, target: path })
+    t.equal(find(site), undefined)
+  }
+})
+
+t.test('the open routes of a protected service take no user names and no tunnels', async (t) => {
+  const all = [
+    containerWith(1, [`a.test:80,${rules}`, 'open.test:80']),
+    containerWith(2, ['other.test:80'], { service: 'shop-other@.service' }),
+  ]
+  const { routers, middlewares } = traefikRoutesOf(routesOf(hostRecordsOf(all), all), {})
+  t.has(middlewares['anonymous'], { headers: { customRequestHeaders: { 'Remote-User': '' } } })
+  t.has(routers['shop+open.test+%2F'], { middlewares: ['headers', 'anonymous', 'retry'] })
+  t.match(routers['own_refuse+open.test'], { rule: 'Upgrade' })
+  t.has(routers['shop+other.test+%2F'], { middlewares: ['headers', 'retry'] })
+  t.notOk(routers['own_refuse+other.test'])
 })
 
 t.test('a login has only users with hashes of a bounded cost', async (t) => {
