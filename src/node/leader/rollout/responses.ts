@@ -12,7 +12,7 @@ import {
   type Tally,
 } from '../../../core/rollout/error-rates.ts'
 import { doubtMsMax, intervalMs } from '../../../core/rollout/evidence.ts'
-import { ClusterModel } from '../../cluster-state/cluster-model.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { revisionCountsCall } from '../../metrics/messages.ts'
 import type { Call, ResponseOf, Sent } from '../../wire/calls.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
