@@ -95,27 +95,12 @@ function registryOf(
   for (const [name, series] of Map.groupBy(samples, (sample) => sample.name)) {
     const labelNames = Object.keys(series[0]?.labels ?? {})
     const options = { name, help: metricHelp[name], labelNames, registers: [registry] }
-    if (series[0]?.part !== undefined) {
-      setValues(new prometheus.Histogram({ ...options, labelNames: [] }), series)
-      continue
-    }
     const metric = name.endsWith('_total')
       ? new prometheus.Counter(options)
       : new prometheus.Gauge(options)
     for (const { labels, value } of series) metric.inc(labels, value)
   }
   return registry
-}
-
-/** prom-client fills a histogram only by single observations, but these buckets are counted already. */
-function setValues(histogram: Prometheus.Histogram, series: readonly Sample[]): void {
-  const empty = histogram.get()
-  const values = series.map(({ name, part, labels, value }) => ({
-    metricName: `${name}_${part}`,
-    labels,
-    value,
-  }))
-  Object.assign(histogram, { getForPromString: async () => ({ ...(await empty), values }) })
 }
 
 /**

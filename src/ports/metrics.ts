@@ -168,8 +168,6 @@ export type MetricLabels = Readonly<Record<string, string>>
 /** A value that is read for each scrape. It is a counter if its name ends in `_total`, and otherwise a gauge. */
 export interface Sample {
   readonly name: MetricName
-  /** Makes the sample a part of a histogram. */
-  readonly part?: 'bucket' | 'sum' | 'count'
   readonly labels: MetricLabels
   readonly value: number
 }

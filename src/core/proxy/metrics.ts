@@ -2,8 +2,9 @@
  * Reads the request counts from Traefik's metrics, which are in Prometheus' text format. Traefik has a histogram for each
  * router and each backend, and within those for each status, method and protocol.
  */
+import { sumOf } from '../../base/collections/sum.ts'
+import { forEachYielding, groupYielding } from '../../base/concurrency/parts.ts'
 import {
-  addCounts,
   countsSince,
   firstBucketColumn,
   latencyBoundsMs,
@@ -102,25 +103,30 @@ function statusOfGrpc(code: number): number {
  * The responses between two readings of one proxy. A backend also counts each connection that has failed, even if the
  * proxy has then tried another container. No client has seen those failures, so they are left out.
  */
-export function responsesSince(
+export function* responsesSince(
   before: ProxyMetrics | undefined,
   now: ProxyMetrics,
-): readonly Responses[] {
+): Generator<undefined, readonly Responses[]> {
   const added: Responses[] = []
-  for (const [labels, responses] of now.histograms) {
+  const gatewayErrors: Responses[] = []
+  yield* forEachYielding(now.histograms, ([labels, responses]) => {
     const earlier = before?.histograms.get(labels)?.counts ?? noRequests
-    if (totalOf(earlier) === totalOf(responses.counts)) continue
-    added.push({ ...responses, counts: countsSince(earlier, responses.counts) })
-  }
-  const groups = Map.groupBy(added, ({ source, status }) => `${routerNameOf(source)} ${status}`)
-  return groups.values().flatMap(withoutRetried).toArray()
+    if (totalOf(earlier) === totalOf(responses.counts)) return
+    const list = responses.status === 502 || responses.status === 504 ? gatewayErrors : added
+    list.push({ ...responses, counts: countsSince(earlier, responses.counts) })
+  })
+  const keyOf = ({ source, status }: Responses): string => `${routerNameOf(source)} ${status}`
+  const groups = yield* groupYielding(gatewayErrors, keyOf)
+  yield* forEachYielding(groups.values(), (group) => {
+    for (const each of withoutRetried(group)) added.push(each)
+  })
+  return added
 }
 
 export const isBackend = (source: Responses['source']): source is BackendId => 'revision' in source
 
 /** `group` has the responses of one route and its backends, with one status. */
 function withoutRetried(group: readonly Responses[]): readonly Responses[] {
-  if (group[0]?.status !== 502 && group[0]?.status !== 504) return group
   const ofRoute = group.filter(({ source }) => !isBackend(source))
   const ofBackends = group.filter(({ source }) => isBackend(source))
   const seenShare = Math.min(1, countOf(ofRoute) / countOf(ofBackends))
@@ -131,5 +137,4 @@ function withoutRetried(group: readonly Responses[]): readonly Responses[] {
   return [...ofRoute, ...seen]
 }
 
-const countOf = (all: readonly Responses[]): number =>
-  totalOf(all.reduce((sum, { counts }) => addCounts(sum, counts), noRequests))
+const countOf = (all: readonly Responses[]): number => sumOf(all, ({ counts }) => totalOf(counts))

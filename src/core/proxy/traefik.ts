@@ -70,7 +70,7 @@ export function proxyUnitFile({ image, ports, machines, trustedRanges }: ProxySe
     `--metrics.prometheus.buckets=${latencyBoundsMs.map((ms) => ms / 1000).join()}`,
     ...aliasHeaderOptions(image),
     `--providers.file.filename=${routesFile.directory}/${routesFile.name}`,
-    // The default of 2 s is as long as a container waits before it stops.
+    // A stopping container waits until the proxy has dropped it, so the default of 2 s would delay each stop.
     '--providers.providersthrottleduration=100ms',
     `--serverstransport.forwardingtimeouts.dialtimeout=${dialTimeout}`,
     '--global.checknewversion=false --log.level=INFO --log.nocolor',

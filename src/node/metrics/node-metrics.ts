@@ -24,7 +24,7 @@ import { jobRowSamples, jobTotalSamples, JobUsage } from './jobs.ts'
 import { metricsTextCall, reportSpanMsMax, revisionCountsCall } from './messages.ts'
 import { countUnits, type Measurement, reportOf, requestRatesOf } from './reports.ts'
 import { type CountedRequests, RequestCounters } from './requests/counters.ts'
-import { requestSamples } from './requests/samples.ts'
+import { requestMetricsText } from './requests/text.ts'
 import {
   containerSamples,
   leaderSamples,
@@ -70,14 +70,13 @@ export class NodeMetrics {
   readonly #fetches = new Map<string, Promise<string>>()
 
   constructor(options: NodeMetricsOptions) {
-    const { clock, render } = options
+    const { clock } = options
     this.#options = options
     this.history = new HistoryKeeper(options)
     this.#measure = withShortCache(clock, () => this.#measureNow())
     this.#counters = new RequestCounters(clock)
     this.#countRequests = withShortCache(clock, () => this.#countRequestsNow())
-    const text = (detail: Detail) =>
-      withShortCache(clock, async () => render(await this.#samples(detail)))
+    const text = (detail: Detail) => withShortCache(clock, () => this.#textNow(detail))
     this.#texts = { full: text('full'), counts: text('counts'), off: text('off') }
   }
 
@@ -125,12 +124,19 @@ export class NodeMetrics {
     return calls.call(metricsTextCall, {}).finally(() => calls.close())
   }
 
+  async #textNow(detail: Detail): Promise<string> {
+    const { clock, render } = this.#options
+    const text = await render(await this.#samples(detail))
+    if (detail !== 'full') return text
+    // A scrape does not wait for a proxy, so these counters are up to one step old.
+    const requests = requestMetricsText(this.#counters.latest)
+    return text + (await new TimeSlices(clock).runToEnd(requests))
+  }
+
   async #samples(detail: Detail): Promise<readonly Sample[]> {
     const { machine, containers, unitCounts } = await this.#measure()
     const jobs = await this.#jobSamples(detail)
     const volumes = detail === 'full' ? await this.#volumeSamples() : []
-    // A scrape does not wait for a proxy, so these counters are up to one step old.
-    const requests = detail === 'full' ? this.#counters.latest.counters.values() : []
     const { memberStore, leaderControllers, machineRecords } = this.#options.core
     const named = [
       ...containers.filter(({ job }) => job === undefined),
@@ -150,7 +156,6 @@ export class NodeMetrics {
       ...(detail === 'full' ? named.flatMap(containerSamples) : []),
       ...jobs,
       ...volumes,
-      ...[...requests].flatMap(requestSamples),
     ]
   }
 

@@ -1,7 +1,7 @@
 /**
  * The leader keeps the latest report of each machine, and turns the reports into the highest-resolution *frames* of the
- * metrics history. A frame has the values of one table (cluster, machines or units) at one time, with a *row* for each
- * machine or unit.
+ * metrics history. A frame has the values of one table (`core/metrics/series.ts`) at one time, with a *row* for each
+ * subject.
  */
 import { utf8 } from '../../base/encoding/bytes.ts'
 import { proxyPrefix } from '../../base/network/proxy.ts'

@@ -77,7 +77,7 @@ await t.test('real clients use each key', async (t) => {
 await t.test('the counts of requests have no errors that clients have not seen', async (t) => {
   const read = async () => runWithoutYielding(parseProxyMetrics(await traefik.metrics()))
   const ofBackends = (before: ProxyMetrics | undefined, now: ProxyMetrics) =>
-    responsesSince(before, now)
+    runWithoutYielding(responsesSince(before, now))
       .filter(({ source }) => isBackend(source))
       .reduce((sum, { counts }) => addCounts(sum, counts), noRequests)
   const first = await read()

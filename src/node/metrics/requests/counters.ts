@@ -16,12 +16,12 @@ import {
   responsesSince,
 } from '../../../core/proxy/metrics.ts'
 import type { Clock } from '../../../ports/clock.ts'
-import { LocalProxies } from '../../agent/overlay/local-proxies.ts'
+import type { LocalProxies } from '../../agent/overlay/local-proxies.ts'
 
 /** A counter without requests ends after this time. */
 const idleMsMax = 3_600_000
 
-export interface RequestCounter {
+interface RequestCounter {
   readonly subject: RequestSubject
   /** Only the requests of this revision of the service are counted. */
   readonly revision?: string
@@ -68,7 +68,8 @@ export class RequestCounters {
       if (pages.length > 0 && !pages.some(({ containerId }) => containerId === id))
         this.#lastRead.delete(id)
     let hasProxy = false
-    let atMs = pages.length === 0 ? nowMs : this.#latest.atMs
+    // A known proxy may serve on while the engine lists nothing. Its next reading then covers all that time.
+    let atMs = pages.length === 0 && this.#lastRead.size === 0 ? nowMs : this.#latest.atMs
     for (const { containerId, ...page } of pages) {
       if (page.kind !== 'response' || page.status !== 200) continue
       atMs = nowMs
@@ -78,7 +79,8 @@ export class RequestCounters {
       // An earlier node has reported what an older proxy had counted by then.
       if (before === undefined && now.startedMs < this.#createdMs) continue
       hasProxy = true
-      yield* forEachYielding(responsesSince(before, now), (each) => this.#add(each, nowMs))
+      const added = yield* responsesSince(before, now)
+      yield* forEachYielding(added, (each) => this.#add(each, nowMs))
     }
     this.#latest = { atMs, hasProxy, counters: new Map(this.#counters) }
     return this.#latest
