@@ -1,6 +1,7 @@
 /**
- * Compares the shares of 5xx of a new and an old revision. Only requests of the same seconds are compared, so a fault that hits both,
- * such as an outage of the database, says nothing about the new one. Source: the Cochran-Mantel-Haenszel test.
+ * Compares the shares of 5xx of a new revision and of all others, which count as the old one.
+ * Only requests of the same seconds are compared, so a fault that hits both, such as an outage of the database,
+ * says nothing about the new one. Source: the Cochran-Mantel-Haenszel test.
  */
 
 export interface Tally {
@@ -42,38 +43,43 @@ export const addTallies = (a: Tally, b = noResponses): Tally => ({
 const shareOf = ({ total, failed }: Tally): number => failed / total
 
 /** The newest interval comes last. */
-export function compareErrorRates(
-  intervals: readonly Interval[],
-  revisions: Record<keyof Pair, string>,
-): Comparison {
-  const pairs = [...pairsOf(intervals, revisions)]
-  const ofNew = pairs.reduce((sum, pair) => addTallies(sum, pair.new), noResponses)
-  const ofOld = pairs.reduce((sum, pair) => addTallies(sum, pair.old), noResponses)
-  if (pairs.length === 0 || !isHigher({ new: ofNew, old: ofOld })) return { kind: 'no-worse' }
+export function compareErrorRates(intervals: readonly Interval[], revision: string): Comparison {
+  const pairs = [...pairsOf(intervals, revision)]
+  const sum = sumOfPairs(pairs)
+  if (pairs.length === 0 || !isHigher(sum)) return { kind: 'no-worse' }
   const isLasting = pairs.filter(isHigher).length >= intervalsMin
-  if (isLasting && ofNew.failed >= failuresMin && deviationsOf(pairs) >= deviationsMin) {
-    const reason = `its new version has answered ${tallyText(ofNew)} with 5xx, and the old one ${tallyText(ofOld)}`
+  if (isLasting && sum.new.failed >= failuresMin && deviationsOf(pairs) >= deviationsMin) {
+    const reason = `its new version has answered ${tallyText(sum.new)} with 5xx, and the old one ${tallyText(sum.old)}`
     return { kind: 'worse', reason }
   }
-  return { kind: hasRecentRequests(intervals, revisions.old) ? 'suspect' : 'no-worse' }
+  return { kind: hasOldRequests(intervals, revision) ? 'suspect' : 'no-worse' }
 }
 
-export const hasRecentRequests = (intervals: readonly Interval[], revision: string): boolean =>
-  intervals.slice(-joinedMax).some((each) => each.has(revision))
+/** Whether another revision than the new one has answered lately. */
+export const hasOldRequests = (intervals: readonly Interval[], revision: string): boolean =>
+  intervals.slice(-joinedMax).some((each) => pairOf(each, revision).old.total > 0)
+
+function pairOf(interval: Interval, revision: string): Pair {
+  let old = noResponses
+  for (const [other, tally] of interval) if (other !== revision) old = addTallies(old, tally)
+  return { new: interval.get(revision) ?? noResponses, old }
+}
+
+const sumOfPairs = (pairs: readonly Pair[]): Pair => ({
+  new: pairs.reduce((sum, pair) => addTallies(sum, pair.new), noResponses),
+  old: pairs.reduce((sum, pair) => addTallies(sum, pair.old), noResponses),
+})
+
+const hasBoth = (pair: Pair): boolean => pair.new.total >= 1 && pair.old.total >= 1
 
 /** Both revisions have a request in each pair. */
-function* pairsOf(
-  intervals: readonly Interval[],
-  revisions: Record<keyof Pair, string>,
-): Generator<Pair> {
-  let joined: readonly Interval[] = []
-  const tallyOf = (revision: string): Tally =>
-    joined.reduce((sum, each) => addTallies(sum, each.get(revision)), noResponses)
+function* pairsOf(intervals: readonly Interval[], revision: string): Generator<Pair> {
+  let joined: readonly Pair[] = []
   for (const interval of intervals) {
-    const hasBoth = interval.has(revisions.new) && interval.has(revisions.old)
-    joined = hasBoth ? [interval] : [...joined, interval].slice(-joinedMax)
-    const pair = { new: tallyOf(revisions.new), old: tallyOf(revisions.old) }
-    if (pair.new.total < 1 || pair.old.total < 1) continue
+    const own = pairOf(interval, revision)
+    joined = [...joined, own].slice(-joinedMax)
+    const pair = hasBoth(own) ? own : sumOfPairs(joined)
+    if (!hasBoth(pair)) continue
     yield pair
     joined = []
   }

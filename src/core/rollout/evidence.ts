@@ -1,9 +1,9 @@
 /** What speaks for or against a replica's new version, besides the state of its own container. */
 import type { Turn } from '../records/schemas/unit.ts'
 import type { DependencyWaitOf } from './dependencies.ts'
-import { compareErrorRates, hasRecentRequests, intervalsMin } from './error-rates.ts'
+import { compareErrorRates, hasOldRequests, intervalsMin } from './error-rates.ts'
 import { isLaunched, type Replica } from './replicas.ts'
-import { Stopwatch } from './stopwatch.ts'
+import type { Stopwatch } from './stopwatch.ts'
 import type { ServiceSituation } from './types.ts'
 
 /** How often the responses of a replica in its turn are judged. */
@@ -30,23 +30,23 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
   // While a dependency is down, responses say nothing about the version.
   if (watchesDependencies(replica) && input.dependencyWaitOf(replica.rules, 'serve') !== undefined)
     return { isInDoubt: false, findings: { hasOtherCause: true } }
-  const old = comparedRevisionOf(replica, input)
-  if (old === undefined) return { isInDoubt: false, findings: {} }
+  if (!isCompared(replica, input)) return { isInDoubt: false, findings: {} }
   const { service, watch } = input
-  const { pointer, turn, rules } = replica
+  const { pointer, turn, rules, machine = '' } = replica
   const intervals = service.responsesOf(pointer.hash)
-  const comparison = compareErrorRates(intervals, { new: pointer.revision, old })
+  const comparison = compareErrorRates(intervals, pointer.revision)
   if (comparison.kind === 'worse')
     return { isInDoubt: true, findings: { failure: comparison.reason } }
   watch.wakeAfter(intervalMs)
   // A new leader has no responses yet.
   const isUnmeasured = intervals.length < intervalsMin && (turn?.delayMs ?? 0) > 0
-  const hasServedFor = (ms: number): boolean => watch.hasLasted(`compared ${pointer.hash}`, ms)
+  const hasServedFor = (ms: number): boolean =>
+    watch.hasLasted(`compared ${pointer.hash} ${machine}`, ms)
   // With start-first, a container gets its first request only after the delay. So its time under traffic begins now.
   const needsTime =
     rules.update?.startsFirst === true &&
     turn?.skipsDelay !== true &&
-    hasRecentRequests(intervals, old)
+    hasOldRequests(intervals, pointer.revision)
   const isTooEarly = needsTime && !hasServedFor(turn?.monitorMs ?? 0)
   const isUnsettled = !hasServedFor(doubtMsMax) && (isUnmeasured || comparison.kind === 'suspect')
   return { isInDoubt: isTooEarly || isUnsettled, findings: {} }
@@ -56,11 +56,11 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
 export const watchesDependencies = ({ turn, change }: Replica): boolean =>
   turn?.mustRun === true && turn.failure === undefined && change === undefined
 
-/** The revision that the replica replaces, if the proxies may send requests to both. */
-function comparedRevisionOf(replica: Replica, { service }: JudgeInput): string | undefined {
+/** The replica serves a new revision in its turn. The way back to the last one that worked is not compared. */
+function isCompared(replica: Replica, { service }: JudgeInput): boolean {
   const { turn, change, rules, pointer, condition } = replica
-  if (rules.comparesErrorRates !== true || change !== undefined) return undefined
-  if (pointer.revision === turn?.from || pointer.revision === service.status?.stable)
-    return undefined
-  return condition.kind === 'ready' && isLaunched(replica) ? turn?.from : undefined
+  if (rules.comparesErrorRates !== true || change !== undefined) return false
+  if (turn?.from === undefined || turn.from === pointer.revision) return false
+  if (pointer.revision === service.status?.stable) return false
+  return condition.kind === 'ready' && isLaunched(replica)
 }

@@ -63,7 +63,7 @@ export interface ServiceSituation {
   readonly rulesOf: (unit: string, revision: string) => RolloutRules
   /** Undefined if the secret does not exist, or has never asked for a restart. */
   readonly restartVersionOf: (secret: string) => number | undefined
-  /** The service's responses in the last minute, since the first question with this `hash` of a pointer. */
+  /** The service's responses in the last minute, since the first question with this `hash` of a pointer. A client's start begins anew. */
   readonly responsesOf: (hash: string) => readonly Interval[]
 }
 

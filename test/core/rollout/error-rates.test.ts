@@ -33,7 +33,7 @@ function isStopped({ perSecond, part, failing }: Site): boolean {
       })
     }
     intervals.push(interval)
-    const { kind } = compareErrorRates(intervals, { new: 'new', old: 'old' })
+    const { kind } = compareErrorRates(intervals, 'new')
     if (kind === 'worse') return true
     if (kind === 'no-worse' && second >= 5) return false
   }

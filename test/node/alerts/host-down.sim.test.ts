@@ -243,3 +243,17 @@ t.test(
     t.match(await cli('hosts'), /shop-web +5 /)
   },
 )
+
+t.test('a second try of a version is not judged by the errors of the first', async (t) => {
+  const { cluster, up } = await start(t, 1)
+  const shop = (version: number) => ({
+    web: { ...site('shop'), environment: { version }, deploy: { replicas: 2 } },
+  })
+  let isBroken = true
+  await up('shop', shop(0))
+  sendRequests(cluster, (revision) => isBroken && revision > 0)
+  await cluster.runFor(20_000)
+  t.match(await up('shop', shop(1)), /with 5xx[^]*exit code 1/)
+  isBroken = false
+  t.match(await up('shop', shop(1)), 'exit code 0')
+})

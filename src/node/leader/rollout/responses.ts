@@ -12,7 +12,7 @@ import {
   type Tally,
 } from '../../../core/rollout/error-rates.ts'
 import { doubtMsMax, intervalMs } from '../../../core/rollout/evidence.ts'
-import { ClusterModel } from '../../cluster-state/cluster-model.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { revisionCountsCall } from '../../metrics/messages.ts'
 import type { Call, ResponseOf, Sent } from '../../wire/calls.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
@@ -59,9 +59,9 @@ export class ResponseCollector {
     })
   }
 
-  /** See `responsesOf` in `ServiceSituation`. */
-  intervalsOf(service: string, hash: string): readonly Interval[] {
-    const key = `${service} ${hash}`
+  /** See `responsesOf` in `ServiceSituation`. Each `trial` has its own series. */
+  intervalsOf(service: string, trial: string): readonly Interval[] {
+    const key = `${service} ${trial}`
     const askedMs = this.#context.clock.monotonicMs()
     const series = this.#series.get(key) ?? {
       service,
@@ -87,7 +87,7 @@ export class ResponseCollector {
     this.#runner.wakeAfter(intervalMs)
   }
 
-  /** By machine. A machine that does not answer is left out, so it holds no update up. */
+  /** By machine. A machine that does not answer in time is left out. */
   async #askProxies(services: readonly string[]): Promise<ReadonlyMap<string, Counts>> {
     const model = this.#model
     const machines = new Set(

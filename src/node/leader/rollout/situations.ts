@@ -13,7 +13,7 @@ import type {
 } from '../../../core/rollout/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { ResponseCollector } from './responses.ts'
+import type { ResponseCollector } from './responses.ts'
 
 export function readSituation(
   model: ClusterModel,
@@ -21,6 +21,7 @@ export function readSituation(
   responses?: ResponseCollector,
 ): ServiceSituation {
   const stored = model.services.get(name)
+  const request = stored?.value.kind === 'counted' ? stored.value.request : 0
   // The files are copied now, because the model may change while a step is paused.
   const files = new Map(
     Array.from(model.revisionsOf(name), (id) => [id, model.revisions.get(name, id)?.value.file]),
@@ -41,7 +42,7 @@ export function readSituation(
     rulesOf: (unit, id) =>
       rulesOf(unit, id, files.get(id) ?? model.revisions.get(name, id)?.value.file),
     restartVersionOf: (secret) => model.secrets.get(secret)?.value.restartVersion,
-    responsesOf: (hash) => responses?.intervalsOf(name, hash) ?? [],
+    responsesOf: (hash) => responses?.intervalsOf(name, `${hash} ${request}`) ?? [],
   }
 }
 
