@@ -195,7 +195,7 @@ t.test('the summary does not contradict the alert of a machine that has recovere
 
 t.test('a person follows a rolling reboot from the first page', async (t) => {
   const { page, problems } = await tabFor(t, await createTokenText(node, 'read'))
-  t.teardown(() => void node.store.put({ kind: 'delete', key: keyspace.reboots.key('current') }))
+  t.teardown(() => node.store.put({ kind: 'delete', key: keyspace.reboots.key('current') }))
   await page.goto(`${origin}/`)
   await upkeep.addReboot(node, 12)
   await seeText(page, 'rebooting')

@@ -4,7 +4,7 @@
  *
  *     node health-app.ts VERSION
  */
-import { createServer, get } from 'node:http'
+import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http'
 
 const [version = ''] = process.argv.slice(2)
 
@@ -16,11 +16,13 @@ const hasDatabase = (): Promise<boolean> =>
     )
   })
 
-const server = createServer(async ({ url }, response) => {
+async function answer({ url }: IncomingMessage, response: ServerResponse): Promise<void> {
   const isBroken = url === '/cart' && version.startsWith('broken')
   const works = url === '/alive' || (!isBroken && (await hasDatabase()))
   response.writeHead(works ? 200 : 500).end(version)
-})
+}
+
+const server = createServer((request, response) => void answer(request, response))
 // Like a real application, it takes a moment to start.
 setTimeout(() => server.listen(8000), version === 'slow' ? 4000 : 0)
 process.on('SIGTERM', () => server.close())

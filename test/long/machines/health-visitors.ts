@@ -2,7 +2,7 @@
  * For half an hour, sends 20 requests a second to shop.test, a third of them to `/cart`. Also receives alerts on port 9000,
  * where GET lists them.
  */
-import { createServer } from 'node:http'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { Agent, get } from 'node:https'
 import { json } from 'node:stream/consumers'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
@@ -14,7 +14,8 @@ export interface ReceivedAlert {
 }
 
 const received: ReceivedAlert[] = []
-createServer(async (request, response) => {
+
+async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
   if (request.method === 'POST') {
     const { alerts } = (await json(request)) as ReturnType<typeof alertmanagerPayload>
     for (const { status, labels, annotations } of alerts) {
@@ -23,7 +24,9 @@ createServer(async (request, response) => {
     }
   }
   response.end(JSON.stringify(received))
-}).listen(9000)
+}
+
+createServer((request, response) => void answer(request, response)).listen(9000)
 
 const agent = new Agent({ keepAlive: true, rejectUnauthorized: false })
 setInterval(() => {

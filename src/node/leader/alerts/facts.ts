@@ -193,10 +193,7 @@ export class FactSource {
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       services: this.#views.serviceStatuses.values,
       statusOf: (service) => this.#views.serviceStatuses.get(service)?.value,
-      requestsOf: (service) =>
-        this.#sources.metricsHistory
-          .recentRequests({ kind: 'service', service })
-          .map((rates) => rates.map((rate) => (rate * finestStepMs) / 1000)),
+      requestsOf: (service) => this.#requestsOf(service),
       volumes: volumeFactsOf({
         volumes: this.#views.volumes.values,
         sets: this.#views.sets.values,
@@ -210,6 +207,11 @@ export class FactSource {
         return service?.kind === 'counted' ? service.project : undefined
       },
     }
+  }
+
+  #requestsOf(service: string): ReturnType<ClusterFacts['requestsOf']> {
+    const steps = this.#sources.metricsHistory.recentRequests({ kind: 'service', service })
+    return steps.map((rates) => rates.map((rate) => (rate * finestStepMs) / 1000))
   }
 
   #maintenance(): ClusterFacts['maintenance'] {

@@ -371,12 +371,13 @@ function addProblems({ store }: Node, failure: string): void {
 /** A number from 0 to 1 that looks random. */
 const noise = (at: number): number => (Math.sin(at * 12.9898) * 43_758.5453 + 1e5) % 1
 
+const wave = (size: number): number[] =>
+  Array.from(
+    { length: 90 },
+    (_, at) => size * (1 + Math.sin(at / 14 + size) / 3 + noise(at + size) / 8),
+  )
+
 function inventedResponses(machines: number): NodeChanges {
-  const wave = (size: number): number[] =>
-    Array.from(
-      { length: 90 },
-      (_, at) => size * (1 + Math.sin(at / 14 + size) / 3 + noise(at + size) / 8),
-    )
   const member = {
     isVoter: true,
     isReachable: true,
