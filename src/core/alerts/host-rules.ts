@@ -73,7 +73,10 @@ function errorsOf(service: string, route: JudgedRoute, facts: ClusterFacts): Pro
   if (steps.length >= failingStepsMin && !isFailing(meanOf(steps))) return undefined
   const requests = sumOf(steps, totalOf)
   const isCertain = requests >= requestsMin && steps.filter(isFailing).length >= failingStepsMin
-  const cause = firstCauseOf(service, facts)
+  const found = firstCauseOf(service, facts)
+  // A replica that is merely starting gets no requests.
+  const isBystander = found?.service === service && facts.statusOf(service)?.phase === 'progressing'
+  const cause = isBystander ? undefined : found
   const ending = cause === undefined ? '' : `: ${cause.text}`
   const next = cause?.next ?? `run "jangada hosts" and "jangada logs ${service}"`
   return {

@@ -15,7 +15,7 @@ interface ProxyFacts {
 export interface RouteFacts extends ProxyFacts {
   readonly statusOf: (service: string) => ServiceStatus | undefined
   readonly causeOf: (service: string) => FirstCause | undefined
-  /** The service was deployed only once, and has not taken the host name over from another one. */
+  /** The deployment that has brought the host name is still under way, so no client has lost anything. */
   readonly isNew: (service: string) => boolean
 }
 
@@ -48,7 +48,11 @@ export function judgeRoute(route: Route, facts: RouteFacts): RouteHealth {
   const authUrl = findUnservedAuth(route, facts)
   if (authUrl !== undefined) problems.push(judgeAuth(route, authUrl, facts))
   if (!facts.hasReadyProxy) {
-    const { state, cause } = judgeService(proxyService, true, facts)
+    const { state, cause } = judgeService(
+      proxyService,
+      facts.statusOf(proxyService)?.stable === undefined,
+      facts,
+    )
     problems.unshift({ state, cause: { ...cause, text: `no proxy is ready: ${cause.text}` } })
   }
   return problems.find(({ state }) => state === 'down') ?? problems[0] ?? { state: 'up' }
@@ -84,6 +88,6 @@ function judgeService(service: string, isNew: boolean, facts: RouteFacts): Requi
   const hasFailed = [status, facts.statusOf(cause.service)].some(
     (each) => each !== undefined && (isStuck(each) || isStalled(each)),
   )
-  const isStarting = isNew && status?.stable === undefined && !hasFailed
+  const isStarting = isNew && !hasFailed
   return { state: isStarting ? 'starting' : 'down', cause }
 }

@@ -37,6 +37,11 @@ export interface ProxyMetrics {
   readonly histograms: ReadonlyMap<string, Responses>
 }
 
+/** The proxy has no time limit for a response. So a request that hangs ends with this status, when its client gives up. */
+const clientClosedRequest = 499
+/** A client that has waited longer than this in vain counts like a 504. */
+const patienceMs = 3000
+
 const histogramLine =
   /^traefik_(?:router|service)_request_duration_seconds_(bucket|sum)\{(.*)\} ([\d.e+-]+)$/gm
 
@@ -79,6 +84,11 @@ function responsesOf(
     for (const [at, count] of buckets.entries())
       counts[firstBucketColumn + at] = count - (buckets[at - 1] ?? 0)
     counts[secondsColumn] = seconds
+    if (status === clientClosedRequest) {
+      const early = buckets[latencyBoundsMs.indexOf(patienceMs)] ?? 0
+      counts[statusClasses.indexOf('4xx')] = early
+      counts[statusClasses.indexOf('5xx')] = (buckets.at(-1) ?? 0) - early
+    }
   }
   const isValid = counts.every((count) => count >= 0 && count < Infinity)
   return isValid ? { source, status, counts } : undefined

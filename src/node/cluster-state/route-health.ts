@@ -53,8 +53,11 @@ export async function readJudgedRoutes(
   const causeOf = (service: string) => firstCauseOf(service, { statusOf, projectOf, machines })
   const judged = mapYielding(routes, (route) => {
     const isNew = (service: string): boolean => {
-      const { value, createRevision = 0 } = services.get(service) ?? {}
-      return deploymentOf(value) <= 1 && createRevision <= (claimedAt.get(route.host) ?? 0)
+      const { value, createRevision = 0, modRevision } = services.get(service) ?? {}
+      const { stable, finished } = statusOf(service) ?? {}
+      const claimed = claimedAt.get(route.host) ?? 0
+      if (stable !== undefined) return modRevision === claimed && finished !== deploymentOf(value)
+      return deploymentOf(value) <= 1 && createRevision <= claimed
     }
     return { ...route, ...judgeRoute(route, { ...proxy, statusOf, causeOf, isNew }) }
   })

@@ -117,6 +117,17 @@ t.test('a first deployment pages only at its deadline, which a new leader keeps'
   t.match(sent().at(-1), /^resolved/, 'a stop is on purpose')
 })
 
+t.test('a name that an update adds may take its time', async (t) => {
+  const { cluster, cli, up, sent } = await start(t, 1)
+  const deploy = { update_config: { order: 'start-first' } }
+  await up('blog', { web: { ...blog(0).web, deploy } })
+  const names = ['blog.test:80', 'www.blog.test:80']
+  await up('blog', { web: { ...blog(86_400).web, deploy, 'x-hosts': names } }, ' --no-wait')
+  await cluster.runFor(60_000)
+  t.match(await cli('hosts'), /^www.blog.test .* starting/m)
+  t.same(sent(), [])
+})
+
 t.test('a new service that takes a name over is no first deployment', async (t) => {
   const { cluster, up, sent } = await start(t, 1)
   await up('blog', { old: site('blog') })
@@ -276,4 +287,26 @@ t.test('a second try of a version is not judged by the errors of the first', asy
   t.match(await up('shop', shop(1)), /with 5xx[^]*exit code 1/)
   isBroken = false
   t.match(await up('shop', shop(1)), 'exit code 0')
+})
+
+t.test('a version is not blamed for the errors of a replica whose engine hangs', async (t) => {
+  const { cluster, cli, up } = await start(t, 3)
+  const deploy = { replicas: 3, update_config: { parallelism: 2, monitor: '2m' } }
+  await up('shop', { web: { ...site('shop'), deploy: { replicas: 3 } } })
+  let isHanging = false
+  sendRequests(cluster, (revision) => isHanging && revision > 0)
+  await cluster.runFor(20_000)
+  await up('shop', { web: { ...site('shop'), deploy } }, ' --no-wait')
+  await cluster.runFor(15_000)
+  const { engine } = cluster.machines.find((each) =>
+    each.engine.running.some(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service'),
+  )!
+  engine.hang()
+  for (let second = 0; second < 90 && !isHanging; second += 1) {
+    await cluster.runFor(1000)
+    isHanging = (await cli('ps shop')).includes('unknown')
+  }
+  t.ok(isHanging)
+  await cluster.runFor(8000)
+  t.notMatch(await cli('status'), '5xx')
 })

@@ -83,8 +83,25 @@ export class ResponseCollector {
     const all = [...this.#series.values()]
     if (all.length === 0) return
     const answers = await this.#askProxies(all.map(({ service }) => service))
-    for (const series of all) addInterval(series, answers)
+    for (const series of all) {
+      addInterval(series, answers)
+      // The engine has hung for some seconds before its agent says so.
+      if (this.#hasSilentEngine(series.service))
+        series.intervals = series.intervals?.map(() => new Map())
+    }
     this.#runner.wakeAfter(intervalMs)
+  }
+
+  /** Whether a new version runs on an engine that hangs. It resolves no names there, which is not the version's fault. */
+  #hasSilentEngine(service: string): boolean {
+    const model = this.#model
+    const stable = model.statuses.get(service)?.value.stable
+    for (const unit of model.unitsOf(service)) {
+      if (model.units.get(unit)?.value.revision === stable) continue
+      for (const machine of model.machinesOf(unit))
+        if (model.states.get(machine, unit)?.value.run.state === 'unknown') return true
+    }
+    return false
   }
 
   /** By machine. A machine that does not answer in time is left out. */
