@@ -287,6 +287,9 @@ class DockerEngine implements Containers {
   /** Engines before Docker 25 create a container with one network only. Further networks are connected later. */
   async create(name: string, spec: ContainerSpec): Promise<string> {
     const endpoints = Object.entries(spec.NetworkingConfig?.EndpointsConfig ?? {})
+    // `list` reports an exit before the engine has released the container's addresses. An inspection waits for that.
+    const holders = endpoints.flatMap(([, each]) => this.#announcedExits.holdersOf(each))
+    for (const holder of holders) await this.#inspect(holder)
     if (endpoints.length <= 1) return this.#create(name, spec)
     const isFirst = ([network]: (typeof endpoints)[number]): boolean =>
       network === spec.HostConfig?.NetworkMode

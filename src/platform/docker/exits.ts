@@ -3,6 +3,7 @@
  * container's network, which takes about 80 ms. During that time Docker lists the container as running, and an
  * inspection blocks (`findings/docker-lists-a-dead-container-as-running.sh`).
  */
+import type { EndpointSettings } from '../../base/units/container-spec.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import type Docker from 'dockerode'
 
@@ -21,6 +22,8 @@ export class AnnouncedExits {
    * kernel has killed one of their processes for lack of memory.
    */
   readonly #needsInspection = new Set<string>()
+  /** Keyed by container: its addresses at its latest inspection. It still has them when its exit is announced. */
+  readonly #addresses = new Map<string, readonly string[]>()
 
   /**
    * Returns the container's facts after its exit. `finishedAtMs` is the time of the `die` event, which is slightly
@@ -30,7 +33,17 @@ export class AnnouncedExits {
     return this.#exits.get(id)
   }
 
-  noteInspection({ Id, HostConfig }: Docker.ContainerInspectInfo): void {
+  /** The containers that may still have an address that this endpoint asks for. */
+  holdersOf({ IPAMConfig: wanted }: EndpointSettings): readonly string[] {
+    const isWanted = (address: string): boolean =>
+      address === wanted?.IPv4Address || address === wanted?.IPv6Address
+    return [...this.#addresses].flatMap(([id, addresses]) => (addresses.some(isWanted) ? id : []))
+  }
+
+  noteInspection({ Id, HostConfig, NetworkSettings }: Docker.ContainerInspectInfo): void {
+    const networks = Object.values(NetworkSettings?.Networks ?? {})
+    const addresses = networks.flatMap((each) => [each.IPAddress, each.GlobalIPv6Address])
+    this.#addresses.set(Id, addresses.filter(Boolean))
     const mayRestart = !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? '')
     if (mayRestart || HostConfig.AutoRemove === true) this.#needsInspection.add(Id)
   }
@@ -55,7 +68,7 @@ export class AnnouncedExits {
   }
 
   keepOnly(ids: ReadonlySet<string>): void {
-    for (const known of [this.#exits, this.#needsInspection]) {
+    for (const known of [this.#exits, this.#needsInspection, this.#addresses]) {
       for (const id of known.keys()) if (!ids.has(id)) known.delete(id)
     }
   }

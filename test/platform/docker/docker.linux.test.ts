@@ -156,6 +156,7 @@ const running = (id: string, health?: string, failedChecks?: number) => ({
   },
   Config: { Image: 'app', Labels: {} },
   HostConfig: {},
+  NetworkSettings: { Networks: { lan: { IPAddress: id === ids[0] ? '10.0.0.2' : '10.0.0.3' } } },
 })
 
 async function startEngine(t: Test, signal?: AbortSignal, readTimeoutMs?: number) {
@@ -218,6 +219,8 @@ async function followEvents(t: Test, hostConfig = {}) {
   const listFirst = async () => (await engine.list('label', 'x'))[0]
   await listFirst()
   return {
+    scriptedEngine,
+    engine,
     after: async (action: string, atMs?: number) => {
       scriptedEngine.sendEvent(ids[0], action, { exitCode: '137' }, atMs)
       await events.next()
@@ -253,6 +256,25 @@ t.test('a container is inspected if its exit event does not determine its state'
   t.has(await after('die', beforeStartMs), { state: 'running' }, 'the event is from an earlier run')
   await after('oom')
   t.has(await after('die'), { state: 'running' }, 'the container has run out of memory')
+})
+
+t.test('a new container waits until an exited one has released its address', async (t) => {
+  const { scriptedEngine, engine, after } = await followEvents(t)
+  // The scripted engine refuses every request to create a container.
+  const create = (IPv4Address: string) => {
+    const NetworkingConfig = { EndpointsConfig: { lan: { IPAMConfig: { IPv4Address } } } }
+    return engine.create('web', { Image: 'app', NetworkingConfig }).catch(describeError)
+  }
+  const refusal = 'JGD_IMAGE_MISSING: image app is not on this machine'
+  scriptedEngine.delayed.add(ids[0])
+  t.has(await after('die'), { state: 'exited' })
+  const isDelayed = scriptedEngine.untilDelayed()
+  const creating = create('10.0.0.2')
+  await Promise.race([creating, isDelayed])
+  t.equal(await create('10.0.0.4'), refusal, 'a container with another address does not wait')
+  t.equal(await Promise.race([creating, Promise.resolve('waits')]), 'waits')
+  scriptedEngine.release()
+  t.equal(await creating, refusal)
 })
 
 t.test('a change of health is seen although its event was lost', async (t) => {
