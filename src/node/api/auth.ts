@@ -11,6 +11,7 @@ import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { authorizeBearer } from '../enrol/tokens.ts'
 import type { ApiContext } from './context.ts'
 import type { ApiClient, Caller, ClientPermissions, RoutePermissions } from './route.ts'
+import { acceptsLimits } from './route.ts'
 import { readProject } from '../workloads/projects/project-state.ts'
 
 /**
@@ -45,7 +46,7 @@ export async function authorize(
     throw isRoot ? withRootHint(error) : error
   })
   const { id, name, project } = token
-  if (allowsLimitedTokens !== true && !(allowsLimitedTokens && project)) requireUnlimited(token)
+  if (!acceptsLimits(allowsLimitedTokens, token)) requireUnlimited(token)
   if (project === undefined) return { kind: 'token', id, name, permissions: token }
   const { records } = await readProject(context.store, project)
   const permissions = { ...token, units: patternsOfServices(records.keys()) }

@@ -236,6 +236,12 @@ export interface Route<
 /** The fields of a route that `auth.ts` needs. */
 export type RoutePermissions = Pick<Route, 'access' | 'isNeverForwarded' | 'allowsLimitedTokens'>
 
+/** Whether the route accepts a token with these limits. */
+export const acceptsLimits = (
+  allowed: Route['allowsLimitedTokens'],
+  { project }: ClientPermissions,
+): boolean => allowed === true || (allowed === 'project' && project !== undefined)
+
 /** Routes that share a prefix and the form of their errors. */
 export interface RouteGroup {
   readonly prefix: string

@@ -13,7 +13,7 @@ import { limitsOf } from '../../../core/trust/token-limits.ts'
 import { RecordedReply, requireValid } from '../call-route.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
-import type { ClientPermissions, Route } from '../route.ts'
+import { acceptsLimits, type ClientPermissions, type Route } from '../route.ts'
 
 /** The maximum number of cached responses. The least recently used one is dropped first. */
 const responsesMax = 512
@@ -153,9 +153,10 @@ function refusalOf(
       hint: `sign in with a token that has it: jangada token add --scope ${access}`,
     })
   }
-  if (allowsLimitedTokens === true || limitsOf(permissions) === undefined) return undefined
+  if (acceptsLimits(allowsLimitedTokens, permissions) || limitsOf(permissions) === undefined)
+    return undefined
   return new JangadaError('JGD_FORBIDDEN', 'this page concerns the whole cluster', {
-    hint: 'sign in with a token that was created without --units and --machines',
+    hint: 'sign in with a token that was created without --units, --machines and --project',
   })
 }
 
