@@ -84,8 +84,8 @@ export async function openLogs(
 }
 
 function unknownError(word: string): JangadaError {
-  const hint = 'to list the names: jangada ps --all'
   const host = hostOfUrl(word)
+  const hint = `to list the names: jangada ${host === undefined ? 'ps --all' : 'hosts'}`
   if (host !== undefined)
     return new JangadaError('JGD_NOT_FOUND', `no service has the host name ${host}`, { hint })
   const message = isPattern(word) ? `no unit matches ${word}` : `unit ${word} does not exist`

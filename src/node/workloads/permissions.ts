@@ -245,13 +245,13 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
   if (permissions.limits !== undefined && parsed.ok && parsed.spec.clusterSocket !== undefined) {
     throw forbiddenError({
       message: `${name} can read the labels of other units through ClusterSocket=, but your permissions are limited`,
-      hint: 'use a token without --units and --machines',
+      hint: 'use a token without --units, --machines and --project',
     })
   }
   if (isProxyUnit(name) && (!permissions.isPrivileged || permissions.limits !== undefined)) {
     throw forbiddenError({
       message: `${name} can read the keys of all certificates`,
-      hint: 'use a privileged token without --units and --machines',
+      hint: 'use a privileged token without --units, --machines and --project',
     })
   }
   if (isLegoUnit(name)) {

@@ -260,11 +260,14 @@ export async function requireProjectAccess(
   if (found !== undefined) requireUnlimited(permissions, found.value.project)
 }
 
-/** Refuses tokens that are limited to some units or machines, as the project routes do. */
+/** Refuses every limited token, also that of the project. */
 function requireUnlimited({ limits }: Permissions, project: string): void {
   if (limits === undefined) return
   throw new JangadaError('JGD_FORBIDDEN', `a limited token may not scale the project ${project}`, {
-    hint: 'use a token that was created without --units and --machines',
+    hint:
+      limits.project === project
+        ? 'use "jangada compose scale", or a token that was created without --project'
+        : 'use a token that was created without --units, --machines and --project',
   })
 }
 

@@ -108,12 +108,14 @@ export const blobRoutes = (context: ApiContext): Route[] => [
  * check of the Dockerfile finds all sources: arguments, the triggers of base images and frontends can name them too.
  */
 function requireMayBuild({ caller }: ApiRequest): void {
-  if (permissionsOf(caller).isPrivileged) return
+  const { isPrivileged, limits } = permissionsOf(caller)
+  if (isPrivileged) return
+  const project = limits?.project === undefined ? '' : ` --project ${limits.project}`
   throw new JangadaError(
     'JGD_FORBIDDEN',
     'a build can send requests from the network of its machine: you may not build images',
     {
-      hint: 'push the image to a registry, or use a token that may: jangada token add --scope deploy --privileged',
+      hint: `push the image to a registry, or use a token that may: jangada token add --scope deploy --privileged${project}`,
     },
   )
 }
