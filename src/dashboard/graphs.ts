@@ -48,7 +48,7 @@ function Figure({ graph }: { readonly graph: Graph }): Markup {
     typeof value === 'number' ? valueText(value, unit) : '–'
   const values = lines.map(({ label, values: all }, index) =>
     span(
-      { class: `line-${index}` },
+      { class: `line-${index === 0 && graph.health ? graph.health : index}` },
       b(text(cursor === undefined ? all.findLast((value) => value !== null) : all[cursor])),
       lines.length > 1 ? ` ${label}` : unit === 'cores' && ' cores',
     ),

@@ -8,13 +8,16 @@ export interface FirstCause {
   readonly next: string
 }
 
-export const routeStates = ['up', 'starting', 'stopped', 'down'] as const
+export const routeStates = ['up', 'starting', 'stopped', 'failing', 'down'] as const
 
 export interface RouteHealth {
   readonly state: (typeof routeStates)[number]
-  /** Only for `starting` and `down`. */
+  /** Only for `starting`, `failing` and `down`. */
   readonly cause?: FirstCause
 }
+
+export const hasOutage = ({ state }: Pick<RouteHealth, 'state'>): boolean =>
+  state === 'down' || state === 'failing'
 
 export interface JudgedRoute extends RouteHealth {
   readonly owner: string

@@ -10,6 +10,8 @@ interface ProxyFacts {
   readonly hasReadyProxy: boolean
   readonly routesByHost: ReadonlyMap<string, readonly Route[]>
   readonly loginFaults: ReadonlyMap<Route, LoginFault>
+  /** The services for which `JangadaHostErrors` fires. */
+  readonly failingServices: ReadonlySet<string>
 }
 
 export interface RouteFacts extends ProxyFacts {
@@ -24,7 +26,13 @@ export const isServed = (route: Route, facts: ProxyFacts): boolean =>
   facts.hasReadyProxy &&
   hasAnswer(route) &&
   !facts.loginFaults.has(route) &&
-  findUnservedAuth(route, facts) === undefined
+  findUnservedAuth(route, facts) === undefined &&
+  findFailingService(route, facts) === undefined
+
+const findFailingService = (route: Route, { failingServices }: ProxyFacts): string | undefined =>
+  route.redirect === undefined
+    ? route.services.find((each) => failingServices.has(each))
+    : undefined
 
 const findUnservedAuth = (route: Route, { routesByHost }: ProxyFacts): string | undefined =>
   route.forwardAuths.find((url) => findAuthServer(routesByHost, route, url) === undefined)
@@ -51,7 +59,15 @@ export function judgeRoute(route: Route, facts: RouteFacts): RouteHealth {
     const { state, cause } = judgeService(proxyService, true, facts)
     problems.unshift({ state, cause: { ...cause, text: `no proxy is ready: ${cause.text}` } })
   }
-  return problems.find(({ state }) => state === 'down') ?? problems[0] ?? { state: 'up' }
+  return problems.find(({ state }) => state === 'down') ?? problems[0] ?? judgeAnswers(route, facts)
+}
+
+function judgeAnswers(route: Route, facts: RouteFacts): RouteHealth {
+  const service = findFailingService(route, facts)
+  if (service === undefined) return { state: 'up' }
+  const first = facts.causeOf(service)
+  const text = `${service} answers with errors${first === undefined ? '' : `: ${first.text}`}`
+  return { state: 'failing', cause: { service, next: `jangada logs ${service}`, ...first, text } }
 }
 
 /** The proxy closes a route whose forward authentication does not answer. */

@@ -98,7 +98,7 @@ export const drawGraph: Browser['drawGraph'] = (element, graph, onCursor) => {
   let current = graph
   const size = () => ({ width: element.clientWidth, height: element.clientHeight })
   const lines = graph.lines.map((_, at) => ({
-    stroke: colour(graph.health ?? `line-${at}`),
+    stroke: colour(at === 0 && graph.health ? graph.health : `line-${at}`),
     width: 1.5,
     points: { show: false },
     ...(at === 0 && { fill: colour(graph.health ? `${graph.health}-area` : 'area') }),

@@ -10,7 +10,7 @@ import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
 import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
-import { age, mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
+import { age, banner, mark, progressBar, shownProse, status, unitSquares } from '../parts.ts'
 import { runNotes } from '../schedules.ts'
 import { volumeTable } from './lists.ts'
 
@@ -141,6 +141,9 @@ export function projectPage(page: ProjectPage, frame: PageChrome): Markup {
         span({ class: 'narrow' }, addressLinks(project)),
       ),
       history && mayAct(frame) && div({ class: 'actions' }, projectButtons(services, project.name)),
+    ),
+    page.outages.map((each) =>
+      banner(each.health, shownProse(`${each.name} is ${each.state}`), note(each.note)),
     ),
     services.map(progressBanner),
     card('Services', null, serviceTable(services, 'Image')),

@@ -18,7 +18,7 @@ const nameCell = ({ name, url, note: text, certificate }: HostItem): Markup =>
 const hostTable = (hosts: readonly HostItem[]): Markup =>
   listTable(hosts, ({ name }) => name, [
     { title: 'Host name', cell: nameCell },
-    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    { title: 'State', style: 'word', cell: ({ health, state }) => status(health, state) },
     { title: 'Ready', style: 'optional number', cell: ({ ready }) => ready ?? '–' },
     {
       title: 'Services',

@@ -12,6 +12,7 @@ import { listRecords } from './follow.ts'
 import { readLocalRecord, type StoreContext, timeSlicedReader } from './record-access.ts'
 import type { RouteHealth } from '../../base/network/route-health.ts'
 import { firstCauseOf } from '../../core/alerts/first-cause.ts'
+import { hostErrors } from '../../core/alerts/host-rules.ts'
 import type { HostRecord } from '../../core/records/schemas/certificate.ts'
 import type { SecretRecord } from '../../core/records/schemas/trust.ts'
 import { findLoginFault, type LoginFault } from '../../core/trust/secret-access.ts'
@@ -28,7 +29,9 @@ export async function readJudgedRoutes(
   const hasReadyProxy = endpoints.some(({ unit, isReady }) => isReady && isProxyUnit(unit))
   const routes = routesOf(valuesOf(hosts), endpoints)
   const loginFaults = await readLoginFaults(store, valuesOf(hosts), routes)
+  const alerts = await listRecords(store, keyspace.alerts, 'local', { under: [hostErrors.name] })
   const proxy = {
+    failingServices: new Set(alerts.map(({ value }) => value.unit)),
     hasReadyProxy,
     loginFaults,
     routesByHost: Map.groupBy(routes, ({ host }) => host),

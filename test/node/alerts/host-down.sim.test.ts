@@ -257,7 +257,13 @@ t.test(
     await cluster.runFor(60_000)
     t.equal(sent('JangadaHostErrors').length, 1, 'a new leader does not resolve it')
     t.match(await cli('hosts'), /^shop.test +1[45]\/s +67% +0% +0% +33% /m)
-    t.match(await up('shop', shop(2, { 'x-check-error-rate': false })), 'exit code 0')
+    t.match(await cli('hosts'), / failing: shop-web answers with errors/)
+    t.match(await cli('status'), /problems:\n  shop.test is failing: .*\n +next: /)
+    t.same(sent(), [], 'a failing route is not down')
+    t.match(
+      await up('shop', shop(2, { 'x-check-error-rate': false })),
+      /web: https:\/\/shop.test .*\nexit code 0/,
+    )
     await cli('service autoscale set shop/web --max 5 --requests 3')
     await cluster.runFor(30_000)
     t.match(await cli('hosts'), /shop-web +5 /)

@@ -135,7 +135,7 @@ export interface Graph {
   readonly unit: 'cores' | 'bytes' | 'bytes/s' | 'rows' | 'rows/s' | 'requests/s' | 'ms'
   /** The times of the values: even steps, or an ascending list. */
   readonly times: { readonly startMs: number; readonly stepMs: number } | readonly number[]
-  /** If set, the graph is drawn in the colour of this health value. */
+  /** If set, the first line is drawn in the colour of this health value. */
   readonly health?: 'good' | 'bad'
   /** Moments to point out, such as deployments. */
   readonly marks?: readonly { readonly atMs: number; readonly label: string }[]
@@ -326,6 +326,8 @@ export interface ProjectPage {
   readonly kind: 'project'
   readonly project: ServiceItem
   readonly services: readonly ServiceItem[]
+  /** The first routes that are down or failing. */
+  readonly outages: readonly HostItem[]
   /** Undefined without host names. */
   readonly requests: RequestGraphs | undefined
   readonly instances: Paged<Instance>

@@ -31,10 +31,10 @@ const hostRowSchema = namedSchema('HostRow', 'One route of a host name.', {
   state: oneOf(
     [...routeStates],
     '`down`: no container or no proxy is ready, or its login is unusable. `starting`: not ready during a first deployment that has neither ' +
-      'failed nor stalled. `stopped`: a user has stopped its services.',
+      'failed nor stalled. `stopped`: a user has stopped its services. `failing`: it is served, but `JangadaHostErrors` fires for one of them.',
   ),
   cause: Type.Optional(
-    string('Why it is `down` or `starting`: the first cause, such as a database.'),
+    string('Why it is `down`, `failing` or `starting`: the first cause, such as a database.'),
   ),
   next: Type.Optional(string('The command that tells more about the cause.')),
   certificate: certificateStateSchema,

@@ -18,6 +18,7 @@ import {
   servicesInProgress,
   serviceWarnings,
 } from './service-lines.ts'
+import { hasOutage } from '../../../base/network/route-health.ts'
 import { outageLines } from '../network/hosts.ts'
 import type { HostRow } from '../../../node/api/network/hosts.ts'
 import type { OperationRow } from '../../../node/api/status/operations.ts'
@@ -166,7 +167,7 @@ function clusterLines(report: Report, details: Details, nowMs: number): string[]
   return [
     ...formatColumns(rows),
     ...section('problems', [
-      ...hosts.filter(({ state }) => state === 'down').flatMap(outageLines),
+      ...hosts.filter(hasOutage).flatMap(outageLines),
       ...clusterProblems(report),
       ...operationLines(operations ?? [], true, nowMs),
       ...serviceProblems(services, nowMs),

@@ -169,10 +169,13 @@ export const up = defineCommand({
 })
 
 const urlLines = (project: string, hosts: readonly HostRow[]): readonly string[] =>
-  hosts.flatMap(({ services, url, certificate }) =>
-    services.map(
-      (service) => `${nameInProject(project, service)}: ${url} (${certificate.message})`,
-    ),
+  [...Map.groupBy(hosts, ({ host }) => host).values()].flatMap((routes) =>
+    routes
+      .flatMap((route) => route.services.map((service) => ({ ...route, service })))
+      .map(({ service, url, certificate }, at) => {
+        const line = `${nameInProject(project, service)}: ${url}`
+        return at === 0 ? `${line} (${certificate.message})` : line
+      }),
   )
 
 const orphanWarning = (name: string): string =>

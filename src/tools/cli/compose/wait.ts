@@ -100,7 +100,7 @@ export class Progress {
 
 /**
  * Waits for the deployment unless `--no-wait` is given, prints the containers, and sets the exit code. Resolves with the
- * project's routes that are up, if it is ready, and was printed as a table.
+ * project's routes that are served, if it is ready, and was printed as a table.
  */
 export async function finishDeployment(
   args: WaitArguments,
@@ -172,6 +172,9 @@ async function waitUntilReady(
 /** The routes follow the containers within this time. */
 const routeLagMs = 5000
 
+/** The alert of a failing route outlasts the deployment that repairs it. */
+const isServed = ({ state }: HostRow): boolean => state === 'up' || state === 'failing'
+
 /**
  * Waits until the proxy serves the host names of the started services, which are ready. Resolves with the project's
  * routes that are up. Reports the others, and sets the exit code.
@@ -191,14 +194,14 @@ async function waitForHosts(
     const { hosts } = await progress.read(() => node.listHosts())
     const own = hosts.filter(({ project }) => project === state.name)
     const open = own.filter(
-      ({ cause, services }) => cause !== undefined && services.some(isStarted),
+      (each) => !isServed(each) && each.cause !== undefined && each.services.some(isStarted),
     )
     if (open.some((each) => each.state === 'starting')) startingMs = environment.monotonicMs()
     const isOver = environment.monotonicMs() - startingMs >= routeLagMs || progress.isStalled()
     if (open.length === 0 || isOver || environment.signal.aborted) {
       environment.stderr(open.flatMap(outageLines))
       if (open.length > 0) args.setExitCode(1)
-      return own.filter((each) => each.state === 'up')
+      return own.filter(isServed)
     }
     progress.show(['host names: waiting for the proxy'])
     await environment.sleep(pollMs)

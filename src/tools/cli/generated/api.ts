@@ -1526,9 +1526,9 @@ export interface HostRow {
   redirect?: string
   /** The number of containers that get its requests. */
   ready: number
-  /** `down`: no container or no proxy is ready, or its login is unusable. `starting`: not ready during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. */
-  state: 'up' | 'starting' | 'stopped' | 'down'
-  /** Why it is `down` or `starting`: the first cause, such as a database. */
+  /** `down`: no container or no proxy is ready, or its login is unusable. `starting`: not ready during a first deployment that has neither failed nor stalled. `stopped`: a user has stopped its services. `failing`: it is served, but `JangadaHostErrors` fires for one of them. */
+  state: 'up' | 'starting' | 'stopped' | 'failing' | 'down'
+  /** Why it is `down`, `failing` or `starting`: the first cause, such as a database. */
   cause?: string
   /** The command that tells more about the cause. */
   next?: string

@@ -7,7 +7,13 @@ import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printList, printTable } from '../output.ts'
 
-const colours = { up: 'green', starting: 'yellow', stopped: 'dim', down: 'red' } as const
+const colours = {
+  up: 'green',
+  starting: 'yellow',
+  stopped: 'dim',
+  failing: 'red',
+  down: 'red',
+} as const
 
 const columns: readonly Column<HostRow>[] = [
   { name: 'host', cell: routeText },

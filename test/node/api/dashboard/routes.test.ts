@@ -14,6 +14,7 @@ import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
 import { putJob } from '../sample-jobs.ts'
 import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
 import { sampleForecast } from './sample-forecast.ts'
+import { addHosts } from './sample-hosts.ts'
 import { judge } from './sample-shop.ts'
 import * as upkeep from './sample-upkeep.ts'
 
@@ -360,6 +361,34 @@ t.test('a token that is limited to one service sees no more of its project', asy
   const client = withToken(await createTokenText(node, 'deploy', { units: ['shop-proxy@*'] }))
   const texts = ['caddy', 'acme', 'swordfish', 'shop-db', 'shop_pgdata', '(current)']
   t.same(await visibleTexts(node, client, texts), ['caddy'])
+})
+
+t.test("a project's token sees its revisions, and that of another project does not", async (t) => {
+  const node = await clusterFor(t)
+  const seenWith = async (limits: object) => {
+    const client = withToken(await createTokenText(node, 'deploy', limits))
+    return visibleTexts(node, client, ['(current)', 'exim', 'hunter2', 'EUR', 'nightly'])
+  }
+  t.same(await seenWith({ project: 'shop' }), ['(current)'])
+  t.same(await seenWith({ project: 'blog' }), [])
+})
+
+t.test('pages show readers the routes that are failing or down', async (t) => {
+  const node = await clusterFor(t)
+  addHosts(t, node)
+  const [rule, unit] = ['JangadaHostErrors', 'shop-web@.service']
+  const texts = { summary: '', description: '', machine: '', machineName: '' }
+  const alert = { v: 1, rule, subject: unit, unit, severity: 'critical', sinceMs: 0 } as const
+  node.store.put(keyspace.alerts.put({ ...alert, ...texts }, rule, unit))
+  const client = withToken(await createTokenText(node, 'read', { project: 'shop' }))
+  const outages = [{ state: 'failing', health: 'bad' }, { state: 'down' }]
+  const { screen, text } = await open(node, '/project?name=shop', client)
+  t.match(screen.view.page, { project: { state: 'down', health: 'bad' }, outages })
+  t.match(text.replaceAll(/<[^>]*>/g, ''), 'shop.example.com is failing')
+  t.match((await open(node, '/hosts', client)).screen.view.page, {
+    hosts: { items: [...outages, { state: 'up', certificate: { note: /^$/ } }] },
+  })
+  t.notMatch((await open(node, '/project?name=shop', anonymous)).text, 'shop.example.com')
 })
 
 t.test('a token that is limited to the instances of a job sees that job', async (t) => {

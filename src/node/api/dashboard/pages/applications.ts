@@ -14,6 +14,7 @@ import type { Overview } from '../overview.ts'
 import type { ListedUnit } from '../unit-groups.ts'
 import type { ApplicationsPage, Health, HealthCounts, ProjectPage, ServiceItem } from '../views.ts'
 import { projectHistory } from './history.ts'
+import { outagesOf } from './hosts.ts'
 import { volumeItems, volumesRequest } from './lists.ts'
 import { withRuns } from './schedules.ts'
 import { requestGraphs } from './request-graphs.ts'
@@ -196,9 +197,15 @@ export function projectPage(source: PageSource): ProjectPage {
   const names = new Set(project.services.map((each) => each.name))
   const isOwn = (unit: string): boolean => names.has(serviceOf(unit))
   const { value: all } = source.getCached<VolumesResponse>(volumesRequest(source))
+  const outages = outagesOf(source, name)
+  const worst = outages.find(({ state }) => state === 'down') ?? outages[0]
   return {
     kind: 'project',
-    project: applicationItem(source, project),
+    project: {
+      ...applicationItem(source, project),
+      ...(worst && { health: worst.health, state: worst.state }),
+    },
+    outages,
     services: project.services.map((each) => withRuns(source, serviceItem(source, each))),
     instances: instancesOf(source, rowsOf(project.services.flatMap(({ units }) => units))),
     history: projectHistory(source, name),

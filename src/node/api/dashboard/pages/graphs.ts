@@ -10,6 +10,7 @@ export const metricsMaxAgeMs = 5000
 export interface GraphDefinition {
   readonly title: string
   readonly unit: Graph['unit']
+  readonly health?: 'bad'
   /** Maps the label of each line to the name of its series. */
   readonly seriesByLine: Readonly<Record<string, string>>
 }
@@ -64,9 +65,8 @@ export const allGraphs = (
   definitions: readonly GraphDefinition[],
   { startMs, stepMs, series }: TimeSeries,
 ): Graph[] =>
-  definitions.map(({ title, unit, seriesByLine }) => ({
-    title,
-    unit,
+  definitions.map(({ seriesByLine, ...appearance }) => ({
+    ...appearance,
     times: { startMs, stepMs },
     lines: Object.entries(seriesByLine).map(([label, name]) => ({
       label,

@@ -1,12 +1,19 @@
 /** The page of host names. */
 import { routeText } from '../../../../base/network/proxy.ts'
+import { hasOutage } from '../../../../base/network/route-health.ts'
 import type { HostRow, HostsResponse } from '../../network/hosts.ts'
 import type { CachedRequest } from '../api-cache.ts'
 import { problemsFirst } from '../health.ts'
 import type { Health, HostItem, Page } from '../views.ts'
 import { getCachedOrThrow, loadingNotice, matches, pageOf, type PageSource } from './source.ts'
 
-const routeHealth = { up: 'good', starting: 'waiting', stopped: 'off', down: 'bad' } as const
+const routeHealth = {
+  up: 'good',
+  starting: 'waiting',
+  stopped: 'off',
+  failing: 'bad',
+  down: 'bad',
+} as const
 const certificateHealth = {
   none: 'off',
   waiting: 'waiting',
@@ -22,10 +29,23 @@ const hostsRequest = ({ live }: PageSource): CachedRequest => ({
   dependsOn: live.model.hosts.revision,
 })
 
-/** 0 for a viewer who may not list host names. */
+/** Empty for a viewer who may not list host names. */
+function visibleRoutes(source: PageSource): readonly HostRow[] {
+  if (source.live.model.hosts.items.size === 0) return []
+  return source.getCached<HostsResponse>(hostsRequest(source)).value?.hosts ?? []
+}
+
+/** Each is a banner. The page of host names lists all. */
+const outagesMax = 5
+
+export const outagesOf = (source: PageSource, project: string): readonly HostItem[] =>
+  visibleRoutes(source)
+    .filter((row) => row.project === project && hasOutage(row))
+    .slice(0, outagesMax)
+    .map(hostItem)
+
 export function countHostsDown(source: PageSource): number {
-  if (source.live.model.hosts.items.size === 0) return 0
-  const { hosts = [] } = source.getCached<HostsResponse>(hostsRequest(source)).value ?? {}
+  const hosts = visibleRoutes(source)
   return new Set(hosts.filter(({ state }) => state === 'down').map(({ host }) => host)).size
 }
 
@@ -57,6 +77,13 @@ export function hostsPage(source: PageSource): Page {
   const listed = value.hosts
     .map(hostItem)
     .filter((each) => matches(query, worstHealthOf(each), () => [each.name, ...each.services]))
-  const hosts = pageOf(problemsFirst(listed, worstHealthOf), query.page, (each) => each)
+  // The routes of a name share its certificate, so only the first one explains it.
+  const explained = new Set<string>()
+  const hosts = pageOf(problemsFirst(listed, worstHealthOf), query.page, (each) => {
+    const [host = ''] = each.name.split('/')
+    if (explained.has(host)) return { ...each, certificate: { ...each.certificate, note: '' } }
+    explained.add(host)
+    return each
+  })
   return { kind: 'hosts', hosts }
 }

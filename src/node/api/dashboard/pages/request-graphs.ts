@@ -13,6 +13,7 @@ const definitions: readonly GraphDefinition[] = [
   { title: 'Rate', unit: 'requests/s', seriesByLine: { all: 'requestsPerSecond' } },
   {
     title: 'Errors',
+    health: 'bad',
     unit: 'requests/s',
     seriesByLine: { '5xx': 'status5xxPerSecond', '4xx': 'status4xxPerSecond' },
   },
