@@ -9,7 +9,6 @@ import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
 import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
-import { limitsOf } from '../../../core/trust/token-limits.ts'
 import type { Permissions } from '../../workloads/permissions.ts'
 import { permissionsOf, type Caller, type ClientPermissions, type Route } from '../route.ts'
 import { ApiCache } from './api-cache.ts'
@@ -259,10 +258,15 @@ const markStale = (status: MemberView | undefined): MemberView | undefined =>
   status && { ...status, hasQuorum: false, staleForMs: status.staleForMs + tickMs }
 
 function audienceOf(caller: Caller): Audience {
-  const granted = 'permissions' in caller ? caller.permissions : publicPermissions
-  const { scope } = granted
+  const { scope, units, machines, project } =
+    'permissions' in caller ? caller.permissions : publicPermissions
   // Copy only these fields of the token's record, so that tokens with the same permissions share their feeds.
-  const clientPermissions = { scope, ...limitsOf(granted) }
+  const clientPermissions = {
+    scope,
+    ...(units && { units }),
+    ...(machines && { machines }),
+    ...(project !== undefined && { project }),
+  }
   return {
     scope: 'permissions' in caller && scope !== 'machine' ? scope : 'public',
     clientPermissions,

@@ -376,7 +376,8 @@ t.test("a project's token sees its revisions, and that of another project does n
 t.test('pages show readers the routes that are failing or down', async (t) => {
   const node = await clusterFor(t)
   addHosts(t, node)
-  const [rule, unit] = ['JangadaHostErrors', 'shop-web@.service']
+  const rule = 'JangadaHostErrors'
+  const unit = 'shop-web@.service'
   const texts = { summary: '', description: '', machine: '', machineName: '' }
   const alert = { v: 1, rule, subject: unit, unit, severity: 'critical', sinceMs: 0 } as const
   node.store.put(keyspace.alerts.put({ ...alert, ...texts }, rule, unit))
