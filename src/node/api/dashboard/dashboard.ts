@@ -258,10 +258,15 @@ const markStale = (status: MemberView | undefined): MemberView | undefined =>
   status && { ...status, hasQuorum: false, staleForMs: status.staleForMs + tickMs }
 
 function audienceOf(caller: Caller): Audience {
-  const { scope, units, machines } =
+  const { scope, units, machines, project } =
     'permissions' in caller ? caller.permissions : publicPermissions
   // Copy only these fields of the token's record, so that tokens with the same permissions share their feeds.
-  const clientPermissions = { scope, ...(units && { units }), ...(machines && { machines }) }
+  const clientPermissions = {
+    scope,
+    ...(units && { units }),
+    ...(machines && { machines }),
+    ...(project !== undefined && { project }),
+  }
   return {
     scope: 'permissions' in caller && scope !== 'machine' ? scope : 'public',
     clientPermissions,
