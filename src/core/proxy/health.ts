@@ -4,12 +4,11 @@ import { isStalled, isStuck } from '../../base/units/services.ts'
 import { findAuthRoute, findAuthServer, type Route } from './routes.ts'
 import type { FirstCause, RouteHealth } from '../../base/network/route-health.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
-import type { LoginFault } from '../trust/secret-access.ts'
 
 interface ProxyFacts {
   readonly hasReadyProxy: boolean
   readonly routesByHost: ReadonlyMap<string, readonly Route[]>
-  readonly loginFaults: ReadonlyMap<Route, LoginFault>
+  readonly loginFaults: ReadonlyMap<Route, Pick<FirstCause, 'text' | 'next'>>
   /** The services for which `JangadaHostErrors` fires. */
   readonly failingServices: ReadonlySet<string>
 }

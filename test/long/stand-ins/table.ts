@@ -49,6 +49,20 @@ const onRequest = {
       return ['-C', busybox, '.', '-C', node, ...nodeFiles]
     },
   },
+
+  'nginx:1.28': {
+    instructions: ['CMD ["/usr/sbin/nginx", "-g", "daemon off;"]'],
+    files: async (onStage) => {
+      const debian = await debianRoot('nginx', 'trixie', ['nginx'], onStage)
+      return [
+        ...withoutUnneededFiles,
+        '--exclude=./etc/nginx/sites-enabled/default',
+        '-C',
+        debian,
+        '.',
+      ]
+    },
+  },
   'postgres:17': {
     instructions: [
       'ENV PATH=/usr/lib/postgresql/17/bin:/usr/bin PGDATA=/var/lib/postgresql/data LANG=C.UTF-8',

@@ -34,7 +34,17 @@ function isAccepted(port: number, options: object): Promise<boolean> {
   }).finally(() => socket.destroy())
 }
 
+/** A client learns the server's signature algorithms only from that request. */
+async function asksForCertificate(port: number): Promise<boolean> {
+  const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ...usual })
+  await once(socket, 'secureConnect')
+  const algorithms = socket.getSharedSigalgs()
+  socket.destroy()
+  return algorithms.length > 0
+}
+
 async function checkPort(t: Test, port: number): Promise<void> {
+  t.ok(await asksForCertificate(port))
   t.ok(await isAccepted(port, usual))
   t.notOk(await isAccepted(port, padded))
 }
@@ -48,8 +58,8 @@ t.test('the port of the API refuses a long chain, also with a renewed certificat
   await checkPort(t, listener.port!)
 })
 
-t.test("etcd's port refuses a long chain", async (t) => {
-  await checkPort(t, (await listeningNode(t, 'tls')).port)
+t.test("etcd's port asks for no certificate, so it reads no chain", async (t) => {
+  t.notOk(await asksForCertificate((await listeningNode(t, 'tls')).port))
 })
 
 t.test('the peer port refuses a long chain', async (t) => {

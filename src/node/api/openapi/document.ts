@@ -66,6 +66,8 @@ const pathParameters: Readonly<Record<string, string>> = {
   machines: 'The name of the machine, its id, or at least four digits of its id.',
   members: 'The name of the machine, its id, or at least four digits of its id.',
   projects: 'The name of the project.',
+  hosts: 'The host name.',
+  services: 'The full name of the service, such as `shop-web@.service`.',
   jobs: 'The name of the job.',
   schedules: 'The name of the schedule.',
   blobs: 'The SHA-256 of the blob, in lower-case hex.',

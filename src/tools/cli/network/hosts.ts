@@ -23,6 +23,12 @@ const columns: readonly Column<HostRow>[] = [
   { name: 'state', cell: stateText, colour: ({ state }) => colours[state] },
 ]
 
+/** Without a quorum, nobody records that a container or a proxy has gone. */
+const staleColumns = columns.with(-1, {
+  name: 'state',
+  cell: ({ state }) => `unknown, was ${state}`,
+})
+
 function certificateText({ certificate }: HostRow, full: boolean): string {
   const { state, message, notAfterMs = 0 } = certificate
   if (full) return message
@@ -76,7 +82,7 @@ export const hosts = defineCommand({
     printList(
       args,
       { ...response, requests },
-      columns,
+      response.stale ? staleColumns : columns,
       response.hosts,
       'no service has a host name',
     )
