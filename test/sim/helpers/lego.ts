@@ -1,4 +1,4 @@
-/** Stands in for lego's containers in a simulated cluster. `test/long/services/dns-challenge.ts` runs the real one. */
+/** Stands in for lego's containers in a simulated cluster. `test/long/proxy/dns-challenge.ts` runs the real one. */
 import { legoSecrets } from '../../../src/base/network/lego.ts'
 import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import { chainFile } from '../../../src/core/certificates/lego.ts'
