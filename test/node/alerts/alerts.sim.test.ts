@@ -47,8 +47,14 @@ await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 type Payload = ReturnType<typeof alertmanagerPayload>
 
-/** `volumes.sim.test.ts` causes the problems of volumes, `forecast.sim.test.ts` a broken promise, and `reboot.sim.test.ts` a stopped reboot. */
-const rules = allRules.filter(({ name }) => !/Volume|Pool|Survive|Maintenance/.test(name))
+/**
+ * `volumes.sim.test.ts` causes the problems of volumes, `forecast.sim.test.ts` a broken promise, and `reboot.sim.test.ts` a stopped reboot.
+ * `host-down.sim.test.ts` has the sites that fail, and the work that stalls.
+ */
+const rules = allRules.filter(
+  ({ name }) =>
+    !/Volume|Pool|Survive|Maintenance|HostDown|HostErrors|(?:Rollout|Operation)Stalled/.test(name),
+)
 
 const dayMs = 86_400_000
 const limitMs = 600_000

@@ -99,7 +99,11 @@ t.test('an instance whose old container has died leaves its machine', async (t) 
 })
 
 t.test('an instance is updated in place if its machine gets the label meanwhile', async (t) => {
-  const stack = await startOnSsd()
+  const stack = await Stack.start(3, { shape })
+  // Each instance needs its own machine. The new label replaces `ssd`, which would evict a second one.
+  await setMetadata(stack.cluster, stack.cluster.machines[3]!, { disk: 'ssd' })
+  await stack.deploy('v1-on-ssd')
+  await stack.waitUntilRuns('v1-on-ssd')
   await deployWithoutMachine(stack)
   const machine = stack.machineOf('shop-web@1.service')
   machine.crash()
