@@ -92,7 +92,7 @@ export const settingsPage = ({ settings }: SettingsPage): Markup =>
   join(
     heading('Settings', join('Change one with ', code('jangada cluster set NAME=VALUE'))),
     div(
-      { class: 'card' },
+      { class: 'card settings' },
       listTable(settings, ({ name }) => name, [
         {
           title: 'Setting',
