@@ -67,7 +67,7 @@ until [ -n "$(field certFile)" ]; do sleep 0.2; done
 printf %b "$(field certFile)" >cert; printf %b "$(field keyFile)" >key
 /usr/bin/openssl s_server -quiet -accept 8443 -cert cert -key key -WWW &
 while sleep 0.5; do
-  for url in $(field url); do timeout 5 wget -qO next $url/cgi-bin/orders && mv next cgi-bin/orders; done 2>/dev/null
+  for url in $(field url | cut -d'#' -f1); do timeout 5 wget -qO next $url/cgi-bin/orders && mv next cgi-bin/orders; done 2>/dev/null
 done`
 
 async function importStandInProxy(rack: Rack): Promise<void> {
