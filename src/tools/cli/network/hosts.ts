@@ -24,7 +24,7 @@ const columns: readonly Column<HostRow>[] = [
 ]
 
 /** Without a quorum, nobody records that a container or a proxy has gone. */
-const staleColumns = columns.with(-1, {
+const staleColumns = columns.with(columns.length - 1, {
   name: 'state',
   cell: ({ state }) => `unknown, was ${state}`,
 })
