@@ -110,12 +110,13 @@ export const blobRoutes = (context: ApiContext): Route[] => [
 function requireMayBuild({ caller }: ApiRequest): void {
   const { isPrivileged, limits } = permissionsOf(caller)
   if (isPrivileged) return
+  const command = 'jangada token add --scope deploy --privileged'
   const project = limits?.project === undefined ? '' : ` --project ${limits.project}`
   throw new JangadaError(
     'JGD_FORBIDDEN',
     'a build can send requests from the network of its machine: you may not build images',
     {
-      hint: `push the image to a registry, or use a token that may: jangada token add --scope deploy --privileged${project}`,
+      hint: `push the image to a registry, or use a token that may: ${command}${project}`,
     },
   )
 }
