@@ -218,3 +218,9 @@ export interface IpamRange {
   /** Reserved addresses, which the engine never assigns to a container. The keys are only descriptions. */
   readonly AuxiliaryAddresses?: Readonly<Record<string, string>>
 }
+
+/** Docker Compose's label for what belongs to a project. */
+export const projectLabel = 'com.docker.compose.project'
+
+/** The labels that volumes get when they are created, by the volume's name. */
+export type VolumeLabels = Readonly<Record<string, Readonly<Record<string, string>>>>

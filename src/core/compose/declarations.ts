@@ -18,7 +18,8 @@ export function declaredName(
   const isExternal = external.isMapping || external.boolean() === true
   const given =
     declared.get('name').text() ?? (external.isMapping ? external.get('name').text() : undefined)
-  return { name: given ?? (isExternal ? key : `${project}_${key}`), isExternal }
+  if (given === '') declared.get('name').error('the name is empty. Is a variable not set?')
+  return { name: given || (isExternal ? key : `${project}_${key}`), isExternal }
 }
 
 /** The declaration of `key` at the top level. Undefined, with an error at `use`, when there is none. */

@@ -8,9 +8,11 @@ import { resolvePath, resolveWithHome, relativePath } from '../../base/text/path
 import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
 import { fromUtf8, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
+import { projectLabel } from '../../base/units/container-spec.ts'
 import { type LocalComputer, nullDevice } from '../../base/units/projects.ts'
 import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
+import { secretsPerUnitMax } from '../units/secret-uses.ts'
 import { copyKeys, declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import { lacksFiles, type LoadedProject, lookupAt } from './load.ts'
@@ -249,6 +251,9 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
   if (isExternal && !context.options.existingVolumes.has(name)) {
     declared.warn(`the cluster does not know the volume ${name}, so it starts empty`)
   }
+  const isPlain = driver === 'local' && !driverOptions.isSet
+  // By this label, the agent notices if the project later asks for a plain volume of this name.
+  const ownLabels = isPlain || isExternal ? [] : [`${projectLabel}=${context.project.name}`]
   const device = driverOptions.get('device').text()
   const flags = (driverOptions.get('o').text() ?? '').split(',').map((each) => each.trim())
   if (driver === 'local' && device !== undefined && flags.includes('bind')) {
@@ -259,7 +264,7 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
     )
     const path = { source: device, options, isReadOnly: isReadOnly || flags.includes('ro') }
     addPath(context, { ...mount, ...path }, declared.at.directory)
-  } else if (driver === 'local' && !driverOptions.isSet && labels.length === 0) {
+  } else if (isPlain && labels.length === 0) {
     addVolumeFlag(context, mount, name)
   } else {
     const fields = [
@@ -270,7 +275,7 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
       ...(isReadOnly ? ['readonly'] : []),
       ...usableOptions(mount, 'a volume with labels or a driver').map((each) => `volume-${each}`),
       ...driverOptions.pairs().map((pair) => `volume-opt=${pair}`),
-      ...labels.map((pair) => `volume-label=${pair}`),
+      ...[...labels, ...ownLabels].map((pair) => `volume-label=${pair}`),
     ]
     addFlag(context, field, 'mount', joinFields(fields))
   }
@@ -424,21 +429,18 @@ function addConfigOrSecret(
   const { name, isExternal } = declaredName(project.name, key, declared)
   const content = contentOf(context, declared, isExternal)
   refuseTemplates(project.computer, declared.get('template_driver'), content)
-  const own = content?.kind === 'path' ? project.computer.accessOf(content.path) : defaultAccess
-  const access = chooseAccess(written, own, isWrittenForSwarm(context.root))
+  const accessOf = (file: Content | undefined): FileAccess => {
+    const own = file?.kind === 'path' ? project.computer.accessOf(file.path) : defaultAccess
+    return chooseAccess(written, own, isWrittenForSwarm(context.root))
+  }
+  const access = accessOf(content)
   const origin = `${project.name} config ${key}`
-  const options = joinFields([
-    `target=${target}`,
-    `uid=${access.uid}`,
-    `gid=${access.gid}`,
-    `mode=${access.mode.toString(8).padStart(4, '0')}`,
-  ])
   if (isExternal) {
     if (kind === 'configs')
       declared.warn(
         `the service waits until this is stored as a secret: jangada secret set ${name}`,
       )
-    addFlag(context, item, 'secret', `${joinFields([name])},${options}`)
+    addFlag(context, item, 'secret', `${joinFields([name])},${secretOptions(target, access)}`)
   } else if (content !== undefined && kind === 'configs') {
     plan.blobMounts.push({
       source: { ...content, origin, access },
@@ -448,10 +450,50 @@ function addConfigOrSecret(
       isReadOnly: true,
     })
   } else if (content !== undefined) {
-    const value = bytesOf(project.computer, content)
-    if (value === undefined) declared.error('a secret must be one file')
-    else plan.secrets.push({ name: key, value, options })
+    for (const [suffix, file] of secretFilesOf(project.computer, content, declared)) {
+      const value = bytesOf(project.computer, file)
+      const options = secretOptions(`${target}${suffix}`, accessOf(file))
+      if (value === undefined) declared.error(`${key}${suffix} is not a regular file`)
+      else
+        plan.secrets.push({ name: `${key}${suffix.replaceAll(/[^\w.-]/g, '-')}`, value, options })
+    }
   }
+}
+
+const secretOptions = (target: string, { uid, gid, mode }: FileAccess): string =>
+  joinFields([
+    `target=${target}`,
+    `uid=${uid}`,
+    `gid=${gid}`,
+    `mode=${mode.toString(8).padStart(4, '0')}`,
+  ])
+
+/** Each file of a directory becomes a secret. The keys are the paths within the directory, or '' for a single file. */
+function secretFilesOf(
+  computer: LocalComputer,
+  content: Content,
+  declared: Field,
+): ReadonlyMap<string, Content> {
+  if (content.kind === 'text' || computer.kindOf(content.path) !== 'directory')
+    return new Map([['', content]])
+  const files = new Map<string, Content>()
+  const suffixes = ['']
+  for (const suffix of suffixes) {
+    const path = `${content.path}${suffix}`
+    const kind = computer.kindOf(path)
+    if (kind === 'file') files.set(suffix, { kind: 'path', path })
+    if (kind !== 'directory') continue
+    const names = computer.list(path).toSorted()
+    if (suffixes.length + names.length > secretsPerUnitMax) {
+      declared.error(
+        `a directory that is a secret must have fewer than ${secretsPerUnitMax} entries`,
+      )
+      return new Map()
+    }
+    suffixes.push(...names.map((name) => `${suffix}/${name}`))
+  }
+  if (files.size === 0) declared.error('the directory has no files')
+  return files
 }
 
 /** The value of the secret that `use` names, or its name in the cluster if it is external. Undefined after an error. */
@@ -464,7 +506,7 @@ export function readSecret(context: ServiceContext, use: Field): Uint8Array | st
   const content = contentOf(context, declared, isExternal)
   if (isExternal) return name
   if (content === undefined) return undefined
-  return bytesOf(project.computer, content) ?? declared.error('a secret must be one file')
+  return bytesOf(project.computer, content) ?? declared.error('a login must be one file')
 }
 
 const defaultAccess: FileAccess = { mode: 0o444, uid: 0, gid: 0 }

@@ -44,11 +44,17 @@ export function readNetworks(context: ServiceContext): void {
   addMode(context, service.get('pid'), 'pid')
   addMode(context, service.get('ipc'), 'ipc')
   for (const item of service.get('extra_hosts').items()) {
-    const entry = (item.text() ?? '').replace('=', ':').replace(/:\[(.*)\]$/, ':$1')
-    addFlag(context, item, 'add-host', entry)
+    for (const entry of hostEntriesOf(item.text() ?? '')) addFlag(context, item, 'add-host', entry)
   }
   service.get('external_links').warnIfSet('put both services on a network with the same "name"')
   readPorts(context)
+}
+
+/** `a=1.2.3.4,[::1]` gives `a:1.2.3.4` and `a:::1`. */
+function hostEntriesOf(text: string): string[] {
+  const [, host, addresses] = /^([^=:]*)[=:](.*)$/.exec(text) ?? []
+  if (addresses === undefined) return [text]
+  return addresses.split(',').map((address) => `${host}:${address.replace(/^\[(.*)\]$/, '$1')}`)
 }
 
 /** The names of the service, and of each of its containers. In a spread project, the leader adds the latter. */

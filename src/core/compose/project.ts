@@ -4,6 +4,7 @@
  * The services of a plain Compose file run on one machine, as one group, on Docker networks of their own. The services
  * of a Swarm stack file are spread over the machines (`spread.ts`). `docs/reference/compose-files.md` says what each key means.
  */
+import { projectLabel } from '../../base/units/container-spec.ts'
 import { firstUnitOf } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
 import { isPrivilegedUnit } from '../units/privileged-settings.ts'
@@ -174,7 +175,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     service.error('the name of a service has only letters, digits, "_", "." and "-"')
   addFlag(context, service, 'name', replicaNameOf(project.name, name, taskSlotPlaceholder))
   // Proxies and dashboards read these two labels.
-  addFlag(context, service, 'label', `com.docker.compose.project=${project.name}`)
+  addFlag(context, service, 'label', `${projectLabel}=${project.name}`)
   addFlag(context, service, 'label', `com.docker.compose.service=${name}`)
   for (const read of [readImage, readPullPolicy, readNetworks, readMounts, readProcess, readDeploy])
     read(context)

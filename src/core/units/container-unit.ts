@@ -206,6 +206,7 @@ function readSpec(
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...policy,
+    ...(run.volumeLabels && { volumeLabels: run.volumeLabels }),
     ...(run.onlyReadsVolumes && { onlyReadsVolumes: true }),
     ...readOtherData({ ...run, perMachineVolumes: check.perMachineVolumes }, untied),
     secrets: [...new Set(run.secrets.map((use) => use.name))],

@@ -1,7 +1,7 @@
 /** The parsed content of a unit file. All types are plain data that can be stored as JSON. */
 import type { OverlaySettings, ServicePort } from '../../base/network/overlay.ts'
 import type { BlobMount } from '../../base/units/blobs.ts'
-import type { ContainerSpec, NetworkSpec } from '../../base/units/container-spec.ts'
+import type { ContainerSpec, NetworkSpec, VolumeLabels } from '../../base/units/container-spec.ts'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Hook, RestartPolicy, StopRule } from '../../base/units/lifecycle.ts'
@@ -279,6 +279,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly volumePolicy?: VolumePolicy
   /** All named volumes in `needs` are mounted read-only. */
   readonly onlyReadsVolumes?: true
+  readonly volumeLabels?: VolumeLabels
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses as mounts or as its image. */

@@ -179,13 +179,24 @@ export function newOperation(
     volumes: [...new Set([...records.map(({ name }) => name), ...imported])].toSorted(),
     unseen: records.flatMap(({ name, state }) => (state === undefined ? name : [])),
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
-    ...(keepsSet && { set: whole.id }),
+    ...(keepsSet ? { set: whole.id } : wantedLabelsOf(bundle)),
     ...(policy && { policy }),
     ...(interrupts && { interrupts }),
     ...(outlastsLosses && { outlastsLosses }),
     ...((outlastsLosses || hasLiveWriter(situation)) && { needsStopReport: true }),
     ...(request.backupTask && { backupTask: request.backupTask }),
   }
+}
+
+/** Keeps an operation's record small. */
+const labelsCharactersMax = 16_384
+
+function wantedLabelsOf({ users }: Bundle): Pick<NewOperation, 'labels'> {
+  const entries = users.flatMap(({ volumeLabels = {} }) => Object.entries(volumeLabels))
+  const labels = Object.fromEntries(entries)
+  return entries.length > 0 && JSON.stringify(labels).length <= labelsCharactersMax
+    ? { labels }
+    : {}
 }
 
 function requireIdle(

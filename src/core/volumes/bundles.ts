@@ -2,6 +2,7 @@
  * Finds the volumes that must stay on one machine, a **bundle**: those of one unit, of one group, of one set, and of units
  * that follow each other. They move and fail over together.
  */
+import type { VolumeLabels } from '../../base/units/container-spec.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import type { PlacementRules } from '../../base/units/placement-rules.ts'
 import { isHostPathsVolume } from '../../base/units/resources.ts'
@@ -24,6 +25,7 @@ export interface VolumeUser {
   >
   readonly policy: VolumePolicy | undefined
   readonly image: string
+  readonly volumeLabels?: VolumeLabels | undefined
   /** It cannot write, so a failover does not need it to be fenced. */
   readonly onlyReadsVolumes?: true | undefined
   /** A row of a job, or the container of `compose run`. It binds no volumes together, because it ends soon. */

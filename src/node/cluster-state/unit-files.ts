@@ -2,6 +2,7 @@
  * The parsed files of all units, for lists, plans and the leader. Parsing one file takes a fraction of a
  * millisecond, so each file is parsed once, and many files are parsed in time slices.
  */
+import type { VolumeLabels } from '../../base/units/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/network/overlay.ts'
@@ -48,6 +49,7 @@ export interface UnitFile {
   readonly otherData?: ContainerUnitSpec['otherData']
   readonly volumePolicy?: ContainerUnitSpec['volumePolicy']
   readonly onlyReadsVolumes?: true
+  readonly volumeLabels?: VolumeLabels
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
@@ -192,6 +194,7 @@ export function toUnitFile(parsed: ParseResult): UnitFile {
     ...(imagesToCheck.length > 0 && { imagesToCheck }),
     ...(otherData && { otherData }),
     ...(volumePolicy && { volumePolicy }),
+    ...(parsed.spec.volumeLabels && { volumeLabels: parsed.spec.volumeLabels }),
     ...(parsed.spec.onlyReadsVolumes && { onlyReadsVolumes: true }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),

@@ -86,22 +86,33 @@ export function* bundlesOf(
       job,
       isOneOff,
       onlyReadsVolumes,
+      volumeLabels,
     } = unitFileOf(unit)
     const { volumes = [] } = needs
     if (rules === undefined || rules.global || (volumes.length === 0 && rules.group === undefined))
       return
     const isTransient = job !== undefined || isOneOff === true
     if (schedulerUnitOf(unit) !== undefined)
-      users.push({ name: unit.name, volumes, rules, policy, image, isTransient, onlyReadsVolumes })
+      users.push({
+        name: unit.name,
+        volumes,
+        rules,
+        policy,
+        image,
+        isTransient,
+        onlyReadsVolumes,
+        volumeLabels,
+      })
   })
   yield* forEachYielding(schedules, ({ value: { name: schedule, project, spec } }) => {
     if (project === undefined) return
     const name = `${schedule}@1.service`
     const { file } = spec
     const parsed = unitFileOf({ name, file, hash: file })
-    const { needs, rules, volumePolicy: policy, image, onlyReadsVolumes } = parsed
+    const { needs, rules, volumePolicy: policy, image, onlyReadsVolumes, volumeLabels } = parsed
     const user = { name, volumes: needs.volumes ?? [], policy, image, isTransient: false }
-    if (rules !== undefined) users.push({ ...user, rules, onlyReadsVolumes, isScheduled: true })
+    if (rules !== undefined)
+      users.push({ ...user, rules, onlyReadsVolumes, volumeLabels, isScheduled: true })
   })
   return yield* bundlesYielding(
     users,

@@ -267,7 +267,7 @@ export class VolumeReceiver {
       const remote = () =>
         this.#stream(from, readVolumeCall, { operation: id, volume: name }, progress)
       const content = found === undefined ? 'empty' : from === to ? 'engine' : remote()
-      await data.writeVolume(tree, { name, labels: found?.labels ?? {} }, content, progress.signal)
+      await data.writeVolume(tree, newVolumeOf(operation, name, found), content, progress.signal)
     }
   }
 
@@ -281,7 +281,7 @@ export class VolumeReceiver {
     const { data } = this.#context
     const tree = { id: operation.id, isPooled: operation.policy !== undefined }
     await this.reserve(tree.isPooled, 0)
-    const volume = { name, labels: (await data.describe(name, false))?.labels ?? {} }
+    const volume = newVolumeOf(operation, name, await data.describe(name, false))
     await data.writeVolume(tree, volume, counted(archive, progress), progress.signal)
   }
 
@@ -353,4 +353,8 @@ async function* counted(chunks: Bytes, progress: Progress): Bytes {
   }
   // An aborted call ends like a complete one.
   progress.signal.throwIfAborted()
+}
+
+function newVolumeOf(operation: VolumeOperation, name: string, old: VolumeDescription | undefined) {
+  return { name, labels: { ...old?.labels, ...operation.labels?.[name] } }
 }

@@ -135,3 +135,34 @@ t.test(
     t.notMatch(service().image, { args: { A: 'lib' } })
   },
 )
+
+t.test('a host may have several addresses in one entry', (t) => {
+  const { container } = composeWeb('extra_hosts: ["a=1.2.3.4,[::1]", "b:::2"]')
+  t.same(container().HostConfig?.ExtraHosts, ['a:1.2.3.4', 'a:::1', 'b:::2'])
+  t.end()
+})
+
+t.test('a count of -1 means all GPUs', (t) => {
+  t.has(composeWeb('gpus: [{count: -1}]').container().HostConfig?.DeviceRequests, [{ Count: -1 }])
+  t.end()
+})
+
+t.test('an empty name is reported once, at its key', (t) => {
+  for (const [kind, use] of [
+    ['networks', 'a'],
+    ['volumes', '"a:/a"'],
+  ]) {
+    const { errors } = composeWeb(`${kind}: [${use}]`, {}, `${kind}: {a: {name: "$UNSET"}}`)
+    t.equal(errors.length, 1)
+    t.match(errors[0], `${kind}.a.name`)
+  }
+  t.end()
+})
+
+t.test('a log driver without files is refused if it has their options', (t) => {
+  const errorsOf = (driver: string) =>
+    composeWeb(`logging: {driver: ${driver}, options: {max-size: 1m}}`).errors
+  t.match(errorsOf('journald'), [/max-size/])
+  for (const driver of ['local', 'loki']) t.same(errorsOf(driver), [])
+  t.end()
+})

@@ -196,6 +196,20 @@ t.test('a config is uploaded, and a secret is stored outside the unit file', (t)
   t.end()
 })
 
+t.test('each file of a directory becomes a secret below the target', (t) => {
+  const withFiles = (files: Record<string, string>): Outcome =>
+    composeWeb('secrets: [tls]', { files }, 'secrets: {tls: {file: ./tls}}')
+  const { service, errors } = withFiles({ 'tls/key.pem': 'key', 'tls/ca/my root.pem': 'root' })
+  t.same(errors, [])
+  t.same(
+    service().secrets.map(({ value, options }) => `${fromUtf8(value)} ${options?.split(',')[0]}`),
+    ['key target=/run/secrets/tls/key.pem', 'root target=/run/secrets/tls/ca/my root.pem'],
+  )
+  const many = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`tls/${at}`, 'a']))
+  for (const files of [{ 'tls/': '' }, many]) t.match(withFiles(files).errors, [/secrets.tls/])
+  t.end()
+})
+
 t.test('a fractional tmpfs size becomes bytes, because the kernel accepts no fractions', (t) => {
   t.same(mount('{type: tmpfs, target: /x, tmpfs: {size: 1.5g}}').flags('tmpfs'), [
     '/x:size=1610612736',

@@ -116,6 +116,24 @@ t.test(
   },
 )
 
+t.test('a project that removes all options of its volume is refused', async (t) => {
+  const unit = 'shop-web@2.service'
+  const withVolume = (keys: string): string =>
+    composeWeb(
+      'init: true, command: sleep 1000, network_mode: none, volumes: ["memory:/m"]',
+      {},
+      `volumes: {memory: {${keys}}}`,
+    )
+      .unitFile()
+      .replace('nginx', 'busybox:jangada')
+  placeFile(unit, withVolume('driver_opts: {type: tmpfs, device: tmpfs}'))
+  const id = await runningId(unit)
+  placeFile(unit, withVolume(''))
+  await eventually('it is refused', () => /other driver options/.test(stateOf(unit)?.message ?? ''))
+  t.equal(await sh(`docker inspect -f {{.State.Running}} ${id}`), 'true')
+  unplace(unit)
+})
+
 t.test('the kernel has the mount options that a Compose file asks for', async (t) => {
   const unit = 'shop-web@1.service'
   const items = [

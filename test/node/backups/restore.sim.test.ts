@@ -188,3 +188,18 @@ void t.test('existing data is replaced only on request, and is set aside', async
   t.notOk(disk.read('data')?.includes(late))
   t.ok(disk.readAside('data')[0]?.includes(late))
 })
+
+t.test('a volume gets the labels of its unit in the pool, and after a restore', async (t) => {
+  const labelsOn = async (cluster: SimulatedCluster) =>
+    (await volumes.untilWritten(cluster)).engine.volumes.volumes.get('data')?.directory.labels
+  const old = await volumes.startVolumeCluster(3)
+  const flags = '--mount source=data,target=/data,volume-label=team=red'
+  const file = unitFile('VolumeCopies=1', { flags, command: 'append 0.2' })
+  await request(old, 'PUT', '/v1/units/db.service', { file, desired: 'launched' })
+  t.same(await labelsOn(old), { team: 'red' })
+  await f.addTarget(old)
+  await f.backUp(old)
+  const cluster = await newCluster(old)
+  await f.runTask(cluster, { kind: 'restore' })
+  t.same(await labelsOn(cluster), { team: 'red' })
+})

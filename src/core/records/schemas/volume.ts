@@ -100,6 +100,8 @@ export const volumeOperationSchema = Type.Object({
   imported: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
   /** The volumes that no agent has seen yet. Only these may turn out not to exist. */
   unseen: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
+  /** By volume: the labels that its units ask for. The engine can set labels only when it creates a volume. */
+  labels: Type.Optional(Type.Record(Type.String(), Type.Record(Type.String(), Type.String()))),
   from: hexId,
   to: hexId,
   /** The set whose snapshot becomes the tree. Without it, the volumes are copied one by one. */

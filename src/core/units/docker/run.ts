@@ -10,6 +10,7 @@ import type {
   ContainerSpec,
   EndpointSettings,
   HostConfig,
+  VolumeLabels,
 } from '../../../base/units/container-spec.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import { longFlag, shortFlag } from './flags.ts'
@@ -27,6 +28,7 @@ import {
   localVolumesOf,
   normalizeTarget,
   onlyReadsVolumes,
+  volumeLabelsOf,
   volumesMax,
 } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
@@ -54,6 +56,7 @@ export interface RunLine {
   readonly driverVolumes: readonly string[]
   /** False if the machine may add mounts that are not known yet. */
   readonly onlyReadsVolumes: boolean
+  readonly volumeLabels: VolumeLabels | undefined
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
    * submitted unit.
@@ -113,6 +116,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     needs: needsOf(draft),
     dataPaths: writableDataPathsOf(draft.hostConfig),
     driverVolumes: driverVolumesOf(draft.hostConfig),
+    volumeLabels: volumeLabelsOf(draft.hostConfig),
     onlyReadsVolumes:
       rest !== undefined && !reader.isIncomplete && onlyReadsVolumes(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,
@@ -465,6 +469,18 @@ const referenceCharactersMax = 512
 export const isImageReference = (text: string): boolean =>
   text.length <= referenceCharactersMax && (reference.test(text) || /^[0-9a-f]{64}$/.test(text))
 
+/** The engine refuses the options of log files for these drivers. A plugin may have such options. */
+const logDriversWithoutFiles = new Set([
+  'awslogs',
+  'fluentd',
+  'gcplogs',
+  'gelf',
+  'journald',
+  'splunk',
+  'syslog',
+])
+const logFileOption = /^(?:max-size|max-file|compress)=/
+
 /** Finds conflicts between several flags. */
 function conflicts(draft: Draft): RunFault[] {
   const reasons: (string | RunFault)[] = []
@@ -473,6 +489,12 @@ function conflicts(draft: Draft): RunFault[] {
   }
   if (draft.logDriver === 'none' && draft.logOptions.length > 0) {
     reasons.push(flagFault('--log-opt', 'the log driver "none" has no options'))
+  }
+  if (logDriversWithoutFiles.has(draft.logDriver)) {
+    for (const option of draft.logOptions.filter((each) => logFileOption.test(each))) {
+      const reason = `${option} applies only to the log drivers json-file and local, not to ${draft.logDriver}`
+      reasons.push(flagFault('--log-opt', reason))
+    }
   }
   const network = draft.networks[0]
   const wantsNetwork =

@@ -213,7 +213,7 @@ export function setGpus(draft: Draft, value: string): FlagError | undefined {
   }
   const device = fields.get('device')
   const countText = fields.get('count') ?? (device === undefined ? '1' : '0')
-  const count = countText === 'all' ? -1 : parseInteger(countText, 0, 1024)
+  const count = countText === 'all' ? -1 : parseInteger(countText, -1, 1024)
   const options = parseCsv(fields.get('options') ?? '') ?? []
   if (count === undefined) return `${value}: ${countText} is neither "all" nor a number`
   const capabilities = fields.get('capabilities')

@@ -3,7 +3,7 @@
  * anonymous volumes, volumes of drivers other than `local`, and `local` volumes that mount a network
  * file system (`volume-opt=type=nfs`).
  */
-import type { HostConfig } from '../../../base/units/container-spec.ts'
+import type { HostConfig, VolumeLabels } from '../../../base/units/container-spec.ts'
 
 /** File system types that keep their data on the network. */
 export const networkFileSystems = new Set([
@@ -78,4 +78,12 @@ export function driverVolumesOf({
     return Type !== 'volume' || !Source || isPlain ? [] : Source
   })
   return [...new Set([...fromBinds, ...fromMounts])]
+}
+
+/** Undefined if no named volume has labels. */
+export function volumeLabelsOf({ Mounts = [] }: HostConfig): VolumeLabels | undefined {
+  const entries = Mounts.flatMap(({ Source, VolumeOptions: { Labels = {} } = {} }) =>
+    Source && Object.keys(Labels).length > 0 ? [[Source, Labels] as const] : [],
+  )
+  return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }

@@ -2,7 +2,11 @@
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
-import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
+import {
+  type ContainerSpec,
+  type NetworkSpec,
+  projectLabel,
+} from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import { loopbackResolverOf } from '../../../base/network/overlay.ts'
@@ -45,7 +49,6 @@ import { Withdrawals, type WithdrawalsOptions } from './withdrawals.ts'
 const proxyPollMs = 250
 /** Each network needs a watch. A worker's watches and heartbeats share a connection with at most 4,096 open calls. */
 const networksMax = 1024
-const projectLabel = 'com.docker.compose.project'
 
 export interface UnitAddressesOptions
   extends

@@ -8,7 +8,11 @@
  * The engine also creates a missing host path. So the record of `UNIT:paths` notes each path that has existed.
  */
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
-import type { ContainerSpec, HostConfig } from '../../../base/units/container-spec.ts'
+import {
+  type ContainerSpec,
+  type HostConfig,
+  projectLabel,
+} from '../../../base/units/container-spec.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
@@ -27,7 +31,7 @@ import { volumes } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { type VolumeRecord, volumePathsMax } from '../../../core/records/schemas/unit.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import { localVolumesOf } from '../../../core/units/docker/volumes.ts'
+import { driverVolumesOf, localVolumesOf } from '../../../core/units/docker/volumes.ts'
 import { isWithin, writableDataPathsOf } from '../../../core/units/data-paths.ts'
 import { tiedPathsOf } from '../../../core/units/sections/host-paths.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
@@ -97,6 +101,7 @@ export class VolumeGuard {
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
     }
     await this.#requirePool(spec)
+    await this.#requirePlain(spec, HostConfig)
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
     for (const { Source: name, VolumeOptions: wanted } of HostConfig.Mounts ?? []) {
       if (name === undefined || wanted === undefined) continue
@@ -116,6 +121,19 @@ export class VolumeGuard {
   /** Call this when the engine has connected, and when a unit has a new container with volumes. */
   check(): void {
     this.#checkTask.request()
+  }
+
+  /** A unit may mount a volume with a driver or options by its name alone, unless its own project has removed them from the file. */
+  async #requirePlain({ project }: ContainerUnitSpec, config: HostConfig): Promise<void> {
+    const { containers, facts } = this.#options
+    if (project === undefined) return
+    for (const name of new Set(localVolumesOf(config)).difference(
+      new Set(driverVolumesOf(config)),
+    )) {
+      const { customSetting, labels } = await containers.volume(name)
+      if (customSetting !== undefined && labels?.[projectLabel] === project)
+        throw new StartNotAllowed(otherVolumeOptionsMessage(name, facts.name), 'unusable-volume')
+    }
   }
 
   /** A lasting unit with a policy starts only when the leader has had its volumes put into the pool. */
