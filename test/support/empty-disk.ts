@@ -16,8 +16,8 @@ export interface EmptyDisk {
 }
 
 /** Creates an empty disk, which is removed when the test ends. */
-export const makeEmptyDisk = (t: Test, bytes = diskBytes): EmptyDisk =>
-  makeDisk(t, undefined, bytes)
+export const makeEmptyDisk = (t: Test, bytes = diskBytes, sectorBytes = 512): EmptyDisk =>
+  makeDisk(t, undefined, bytes, sectorBytes)
 
 /** Creates an exact copy, which is removed when the test ends. */
 export const copyDisk = (t: Test, { file }: EmptyDisk): EmptyDisk => makeDisk(t, file)
@@ -29,14 +29,14 @@ export function shareDisk(t: Test, { file }: EmptyDisk): EmptyDisk {
   return { name: path.basename(device), file }
 }
 
-function makeDisk(t: Test, source?: string, bytes = diskBytes): EmptyDisk {
+function makeDisk(t: Test, source?: string, bytes = diskBytes, sectorBytes = 512): EmptyDisk {
   const directory = mkdtempSync('/dev/shm/jangada-disk-')
   const file = path.join(directory, 'disk')
   if (source === undefined) {
     writeFileSync(file, '')
     truncateSync(file, bytes)
   } else run('cp', '--sparse=always', source, file)
-  const device = run('losetup', '--find', '--show', '--partscan', file)
+  const device = run('losetup', '--find', '--show', '--partscan', `--sector-size=${sectorBytes}`, file)
   // The exit code is ignored, because `partx` fails if the copy has no partition table.
   if (source !== undefined) spawnSync('partx', ['--update', device])
   t.teardown(() => {

@@ -361,9 +361,9 @@ async function prepare(
   await runLocked(
     name,
     'sgdisk',
-    '--set-alignment=2048',
     `--disk-guid=${uuidText(clusterId)}`,
-    '--new=1:2048:+1M',
+    // In bytes, so that the layout is the same with sectors of 4096 bytes.
+    '--new=1:1M:+1M',
     '--typecode=1:ef02',
     `--change-name=1:${bios}`,
     `--partition-guid=1:${uuidText(preparedMs.toString(16).padStart(32, '0'))}`,

@@ -32,7 +32,7 @@ import {
   type InitramfsSources,
 } from './initramfs.ts'
 import { kernelRelease } from './kernel.ts'
-import { buildLoaders } from './loaders.ts'
+import { buildLoaders, loaderFiles } from './loaders.ts'
 import { installPackages, readArchiveDate, readPackages } from './packages.ts'
 import type { DebianPackage } from './packages.ts'
 import * as recipe from './recipe.ts'
@@ -114,7 +114,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
   const loaders = await cache.step(
     'loaders',
     'preparing the loaders for disks',
-    [recipe.recipeVersion, packages.key, findDiskConfig],
+    [recipe.recipeVersion, packages.key, findDiskConfig, loaderFiles],
     (directory) =>
       buildLoaders(
         directory,

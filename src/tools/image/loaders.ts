@@ -3,7 +3,7 @@
  * copy to its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so machines can boot with Secure Boot
  * enabled.
  */
-import { open, readFile, writeFile } from 'node:fs/promises'
+import { open, readFile, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
 import type { Architecture } from '../../base/machines/architecture.ts'
@@ -41,13 +41,14 @@ const biosModules = [
   'minicmd',
 ]
 
-export const loaderFiles = ['boot.img', 'core.img', 'esp.img'] as const
+export const loaderFiles = ['boot.img', 'core.img', 'esp.img', 'esp-4096.zst'] as const
 
 /**
  * Writes `loaderFiles` into `directory`. A machine copies each to a fixed position on its disk:
  * - `boot.img`, 440 bytes, to the beginning of the disk;
  * - `core.img` to the beginning of partition 1, at `coreSector`;
- * - `esp.img` to partition 2.
+ * - `esp.img` to partition 2. The sectors of a FAT file system must have the size of the disk's, so `esp-4096.zst` has
+ *   the one for 4096 bytes, as its difference from `esp.img`.
  *
  * `packages` is the directory with Debian's unpacked boot loader packages. `findDiskConfig` is the text of
  * `grub/find-disk.cfg`.
@@ -60,7 +61,14 @@ export async function buildLoaders(
 ): Promise<void> {
   const config = path.join(directory, 'find-disk.cfg')
   await writeFile(config, findDiskConfig)
-  await buildEfiPartition(path.join(directory, 'esp.img'), packages, config, architecture)
+  const esp = path.join(directory, 'esp.img')
+  const esp4096 = path.join(directory, 'esp-4096')
+  await buildEfiPartition(esp, ['-F'], packages, config, architecture)
+  // 64 MiB have too few of these sectors for FAT32.
+  const geometry = ['-S', '5', '-M', '4096', '-c', '1', '-T', String(efiPartitionBytes / 4096)]
+  await buildEfiPartition(esp4096, geometry, packages, config, architecture)
+  await runTool('zstd', ['--quiet', '--force', `--patch-from=${esp}`, esp4096])
+  await rm(esp4096)
   if (architecture === 'amd64')
     return buildBiosLoader(directory, path.join(packages, 'usr/lib/grub/i386-pc'), config)
   // There is no BIOS. The word GRUB in the first sector tells `settle-boot-disk` that the disk has its loaders.
@@ -93,6 +101,7 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
 
 async function buildEfiPartition(
   image: string,
+  formatOptions: readonly string[],
   packages: string,
   config: string,
   architecture: Architecture,
@@ -106,7 +115,7 @@ async function buildEfiPartition(
     env: { SOURCE_DATE_EPOCH: String(firstFatDate), TZ: 'UTC' },
   }
   const label = ['-v', 'JANGADA-ESP', '-N', efiVolumeId]
-  await runTool('mformat', ['-i', image, '-F', ...label, '::'], options)
+  await runTool('mformat', ['-i', image, ...formatOptions, ...label, '::'], options)
   await runTool('mmd', ['-i', image, '::EFI', '::EFI/BOOT', '::EFI/debian'], options)
   const copies = [
     // Firmware tries this fallback path on every disk, so no boot entry is needed.

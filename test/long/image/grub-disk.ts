@@ -49,6 +49,13 @@ async function bootAndReadLines(
   surroundings?: Surroundings,
 ): Promise<string[]> {
   const content = path.join(directory, 'content')
+  writeSlots(content, slots)
+  const file = path.join(directory, 'disk.img')
+  createBootDisk({ file, megabytes: 128, content, loaders })
+  return bootDisk({ file, sectorBytes: 512 }, count, firmware, surroundings)
+}
+
+function writeSlots(content: string, slots: { a?: string; b?: string }): void {
   for (const [name, config] of Object.entries(slots)) {
     mkdirSync(path.join(content, 'boot', name), { recursive: true })
     writeFileSync(path.join(content, 'boot', name, 'slot.cfg'), config)
@@ -57,8 +64,15 @@ async function bootAndReadLines(
   const other = slots.b === undefined ? undefined : 'b'
   const state = { slot: 'a', other, tries: 0, machineArguments: ['x=1', 'y=2'] } as const
   writeFileSync(path.join(content, 'boot/grubenv'), encodeBootState(state))
-  const file = path.join(directory, 'disk.img')
-  createBootDisk({ file, megabytes: 128, content, loaders })
+}
+
+async function bootDisk(
+  { file, sectorBytes }: { readonly file: string; readonly sectorBytes: number },
+  count: number,
+  firmware: Firmware,
+  surroundings?: Surroundings,
+): Promise<string[]> {
+  const sectors = `logical_block_size=${sectorBytes},physical_block_size=${sectorBytes}`
   const serialFile = path.join(directory, 'serial')
   await prepareFirmware(firmware, serialFile)
   const card = { mac: '02:77:00:00:01:01', serialFile }
@@ -75,7 +89,7 @@ async function bootAndReadLines(
   const drive = [
     ['-drive', `id=disk,if=none,file=${file},format=raw`],
     ['-serial', 'stdio'],
-    ['-device', `virtio-blk-pci,drive=disk,bootindex=${surroundings === undefined ? 0 : 2}`],
+    ['-device', `virtio-blk-pci,drive=disk,${sectors},bootindex=${surroundings === undefined ? 0 : 2}`],
   ].flat()
   if (surroundings?.firstDisk !== undefined) {
     const first = `id=first,if=none,file=${surroundings.firstDisk},format=raw,readonly=on`
@@ -216,8 +230,9 @@ t.test(
   },
 )
 
-t.test('GRUB is copied to a prepared disk only once', async (t) => {
-  const { name } = makeEmptyDisk(t)
+t.test('GRUB is copied to a prepared disk only once, and starts with sectors of 4096 bytes', async (t) => {
+  const sectorBytes = 4096
+  const { name, file } = makeEmptyDisk(t, undefined, sectorBytes)
   const devices = systemBlockDevices({ names: [name] })
   const owner = { clusterId: 'c1'.repeat(16), machineId: 'a1'.repeat(16), preparedMs: 1 }
   await devices.prepare(name, owner)
@@ -230,9 +245,11 @@ t.test('GRUB is copied to a prepared disk only once', async (t) => {
       encoding: 'utf8',
     })
   try {
+    writeSlots(mountPoint, { a: 'echo "test: $name $tries"\nreboot\n' })
     t.match(settle(), `copying GRUB to /dev/${name}`)
     t.equal(settle(), '')
   } finally {
     await devices.unmount(mountPoint)
   }
+  t.same(await bootDisk({ file, sectorBytes }, 2, 'secure-boot'), ['test: a x', 'test: a xx'])
 })

@@ -7,6 +7,8 @@ import { type FileHandle, open } from 'node:fs/promises'
 import t from 'tap'
 import type { BlockDevice } from '../../../src/base/machines/block-device.ts'
 import { isInStorageNetwork, systemBlockDevices } from '../../../src/platform/host/block-devices.ts'
+import { writeTree } from '../../../src/platform/files/file-tree.ts'
+import { buildLoaders } from '../../../src/tools/image/loaders.ts'
 import { copyDisk, diskBytes, makeEmptyDisk, run } from '../../support/empty-disk.ts'
 
 const clusterId = 'c1'.repeat(16)
@@ -201,3 +203,32 @@ t.test(
     }
   },
 )
+
+t.test('each size of sectors gets the same partitions, and a matching FAT for UEFI', async (t) => {
+  const directory = t.testdir()
+  const files = ['shim/shimaa64', 'shim/mmaa64', 'grub/arm64-efi-signed/grubaa64']
+  await writeTree(
+    directory,
+    files.map((name) => ({ kind: 'file', path: `usr/lib/${name}.efi.signed`, content: name, mode: 0o644 })),
+  )
+  await buildLoaders(directory, directory, '', 'arm64')
+  for (const sectorBytes of [512, 4096]) {
+    const { name } = makeEmptyDisk(t, diskBytes, sectorBytes)
+    const devices = systemBlockDevices({ names: [name] })
+    await devices.prepare(name, owner)
+    t.same((await readDisk(name)).label, { kind: 'unfinished' })
+    await devices.finish(name)
+    const startOf = (at: number) => readFileSync(`/sys/class/block/${name}p${at}/start`, 'utf8')
+    t.same([1, 2, 3].map((at) => Number(startOf(at)) / 2048), [1, 2, 66])
+    const mountPoint = `${directory}/mounted`
+    await devices.mount(name, mountPoint)
+    try {
+      run('env', `LOADERS=${directory}`, `DISK=${mountPoint}`, 'sh', 'systemd/image/settle-boot-disk')
+    } finally {
+      await devices.unmount(mountPoint)
+    }
+    t.match(run('blkid', '--probe', `/dev/${name}p2`), ` BLOCK_SIZE="${sectorBytes}"`)
+    t.equal(run('mtype', '-i', `/dev/${name}p2`, '::EFI/BOOT/BOOTAA64.EFI'), files[0])
+    t.match(await readDisk(name), { label: { kind: 'complete' } })
+  }
+})
