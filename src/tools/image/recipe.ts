@@ -434,7 +434,7 @@ export const enabledUnits = [
   { unit: 'jangada-disk.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.path', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   {
-    unit: 'jangada-name-servers.service',
+    unit: 'jangada-lease.service',
     wantedBy: 'multi-user.target',
     in: '/etc/systemd/system',
   },

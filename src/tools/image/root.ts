@@ -55,9 +55,9 @@ const ownUnits = [
   'jangada-disk.path',
   'jangada-disk.service',
   'jangada-late-disk.service',
-  'jangada-name-servers.service',
+  'jangada-lease.service',
 ]
-const ownScripts = ['apply-cloud-config', 'settle-boot-disk', 'show-log', 'update-name-servers']
+const ownScripts = ['apply-cloud-config', 'settle-boot-disk', 'show-log', 'follow-lease']
 
 /** The files of the root file system, other than packages and modules. */
 export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {

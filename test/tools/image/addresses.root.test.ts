@@ -3,7 +3,7 @@
  * systemd-networkd. The machine has two network cards on one switch, which is a kernel bridge. dnsmasq is the DHCP
  * server.
  */
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -68,6 +68,7 @@ function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
       '--no-ping',
       '--leasefile-ro',
       '--dhcp-option=option:dns-server,10.77.0.53,10.77.0.54',
+      `--dhcp-option=option:router,${serverAddress}`,
       '--domain=lab.test',
       '--dhcp-range=10.77.0.50,10.77.0.99,1h',
       `--dhcp-host=${bootMac},${reservedAddress}`,
@@ -87,7 +88,7 @@ function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
  * Boots a machine: the initramfs requests an address on the first card. The result's `systemd` is the directory with
  * the machine's networkd settings.
  */
-async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: string }> {
+async function bootMachine(t: Test, { machine }: Network, getAddress = 'configure_network'): Promise<{ systemd: string }> {
   const shell = await initramfsShell(t)
   const systemd = path.join(shell.root, 'etc/systemd/network')
   mkdirSync(systemd, { recursive: true })
@@ -97,7 +98,7 @@ async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: st
     readAsset('systemd/image/ethernet.network').replace('Kind=!*', 'Kind=veth'),
   )
   const { code, output } = await shell.run(
-    'configure_network && cat /tmp/address && write_network_settings /etc/systemd/network /etc/systemd/network',
+    `${getAddress} && cat /tmp/address && write_network_settings /etc/systemd/network /etc/systemd/network`,
     { kernelArguments, namespace: machine },
   )
   t.equal(code, 0, output)
@@ -140,10 +141,16 @@ exec /lib/systemd/systemd-networkd`
   return { pid: String(networkd.pid), log: () => log }
 }
 
+/** Whether networkd has stored the lease of the first card. */
+function hasLease({ pid }: Networkd): boolean {
+  const leases = `/proc/${pid}/root/run/systemd/netif/leases`
+  return spawnSync('grep', ['-rqx', `ADDRESS=${reservedAddress}`, leases]).status === 0
+}
+
 const oldNameServers = 'nameserver 10.77.0.9\n'
 
 /**
- * Starts the image's `update-name-servers` script beside networkd. The script gets a private /etc, whose resolv.conf
+ * Starts the image's `follow-lease` script beside networkd. The script gets a private /etc, whose resolv.conf
  * contains `oldNameServers`. Resolves after the script's first check.
  */
 async function startNameServerUpdates(t: Test, networkd: Networkd, settings: string) {
@@ -152,7 +159,7 @@ async function startNameServerUpdates(t: Test, networkd: Networkd, settings: str
   writeFileSync(file, oldNameServers)
   // The first log output shows that networkd's mount namespace is ready.
   await until(() => networkd.log() !== '')
-  const script = readAsset('systemd/image/update-name-servers')
+  const script = readAsset('systemd/image/follow-lease')
   const child = spawn(
     'nsenter',
     [
@@ -167,8 +174,12 @@ async function startNameServerUpdates(t: Test, networkd: Networkd, settings: str
   t.teardown(() => child.kill())
   let trace = ''
   child.stderr.on('data', (text: Buffer) => (trace += text.toString()))
-  await until(() => trace.split('+ sleep').length > 2)
-  return { file, child, read: () => readFileSync(file, 'utf8') }
+  const afterCheck = (): Promise<void> => {
+    trace = ''
+    return until(() => trace.split('+ sleep').length > 2)
+  }
+  await afterCheck()
+  return { file, afterCheck, read: () => readFileSync(file, 'utf8') }
 }
 
 async function until(condition: () => boolean): Promise<void> {
@@ -252,11 +263,30 @@ t.test("a lease does not replace the operator's own name servers", async (t) => 
   const { systemd } = await bootMachine(t, network)
   network.dhcpServer.kill('SIGSTOP')
   t.teardown(() => network.dhcpServer.kill('SIGCONT'))
-  const updates = await startNameServerUpdates(t, startNetworkd(t, network, systemd), systemd)
+  const networkd = startNetworkd(t, network, systemd)
+  const updates = await startNameServerUpdates(t, networkd, systemd)
   writeFileSync(updates.file, 'nameserver 10.1.1.1\n')
   network.dhcpServer.kill('SIGCONT')
-  await until(() => updates.child.exitCode !== null || !updates.read().includes('10.1.1.1'))
+  await until(() => hasLease(networkd))
+  await updates.afterCheck()
+  t.equal(addressOf(network, 'eth0'), reservedAddress)
   t.equal(updates.read(), 'nameserver 10.1.1.1\n')
+})
+
+t.test('a machine that has started with its last address changes to that of a lease', async (t) => {
+  const network = makeNetwork(t)
+  const lastAddress = `interface=eth0 ip=10.77.0.130 router=${serverAddress} /bin/on-lease bound`
+  const { systemd } = await bootMachine(t, network, `ip link set eth0 up && ${lastAddress}`)
+  network.onMachine('address', 'add', '10.77.0.200/32', 'dev', 'eth0')
+  const networkd = startNetworkd(t, network, systemd)
+  const updates = await startNameServerUpdates(t, networkd, systemd)
+  const addresses = (): string => network.onMachine('-4', 'address', 'show', 'dev', 'eth0')
+  await until(() => hasLease(networkd) && addresses().includes(reservedAddress))
+  await updates.afterCheck()
+  t.notMatch(addresses(), '10.77.0.130')
+  t.match(addresses(), '10.77.0.200', 'a floating address stays')
+  for (const target of [serverAddress, '192.0.2.1'])
+    t.match(network.onMachine('route', 'get', target), `dev eth0 src ${reservedAddress}`)
 })
 
 t.test('an address that another host uses is declined', async (t) => {
