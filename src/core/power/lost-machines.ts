@@ -2,6 +2,7 @@
  * Decides when the leader asks the BMC of a lost machine, and when it power-cycles that machine. Times are on the leader's
  * monotonic clock. A new leader starts from zero: it waits the full time for each lost machine, and forgets earlier cycles.
  */
+import type { ErrorCode } from '../../base/errors.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
@@ -58,11 +59,14 @@ export class LostMachines {
   }
 
   /** Call this if the machine has no verified BMC, or it has failed. Returns true the first time in each loss. */
-  backOff(id: string, nowMs: number): boolean {
+  backOff(id: string, nowMs: number, code?: ErrorCode): boolean {
     const loss = this.#losses.get(id)
     if (loss === undefined) return false
     const isFirst = !loss.hasFailed
-    Object.assign(loss, { askAtMs: nowMs + askAfterFailureMs, hasFailed: true })
+    // Silence locks nobody out. But each question to a silent BMC takes seconds, so many of them take turns.
+    const silenceMs = Math.min(askEveryMs * this.#losses.size, askAfterFailureMs)
+    const pauseMs = code === 'JGD_BMC_SILENT' ? silenceMs : askAfterFailureMs
+    Object.assign(loss, { askAtMs: nowMs + pauseMs, hasFailed: true })
     return isFirst
   }
 

@@ -179,6 +179,18 @@ t.test('a frozen machine is cycled only by the setting, also across an election'
   t.match(await eventMessages(cluster, 'machine.power-cycle'), { length: 1, 0: /^m4 / })
 })
 
+t.test('a BMC that was silent is asked again soon', async (t) => {
+  const { cluster, workers } = await start(1)
+  const [machine] = workers
+  await set(cluster, { 'power-cycle-lost-seconds': '10' })
+  machine.bmc.isSilent = true
+  machine.pause()
+  await cluster.runFor(12_000)
+  t.match(await eventMessages(cluster, 'bmc.failed'), { length: 1 })
+  machine.bmc.isSilent = false
+  await until(cluster, 'the power is cut', () => machine.bmc.commands.includes('off'), 15_000)
+})
+
 t.test('a machine that returns just before its power is cut is switched on again', async (t) => {
   const { cluster, workers } = await start(1)
   const [machine] = workers

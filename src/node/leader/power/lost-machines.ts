@@ -59,7 +59,8 @@ export class LostMachineChecks {
   }
 
   async #fail({ value: { id, name } }: StoredMachine, error: unknown): Promise<undefined> {
-    if (!this.#lost.backOff(id, this.#options.context.clock.monotonicMs())) return
+    const code = isJangadaError(error) ? error.code : undefined
+    if (!this.#lost.backOff(id, this.#options.context.clock.monotonicMs(), code)) return
     const cause = isJangadaError(error) ? error.message : describeError(error)
     const message = `${name} is lost, and its power is unknown: ${cause}`
     await this.#records.report({ kind: 'bmc.failed', severity: 'warning', message, machine: id })

@@ -196,7 +196,13 @@ export class Wakes {
     const latest = await readRecord(context.store, machines, stored.value.id)
     assertStillLeading(leaderTerm)
     if (bmc?.isVerified !== true || latest?.modRevision !== stored.modRevision) return {}
+    const askedMs = context.clock.monotonicMs()
     const answer = await askBmc(bmc, 'off').catch(asResult)
+    context.log.info('asked a BMC to cut the power', {
+      machine: stored.value.id,
+      tookMs: Math.round(context.clock.monotonicMs() - askedMs),
+      result: isJangadaError(answer) ? answer.message : 'off',
+    })
     if (!isJangadaError(answer) && (await this.#records.writeSeenOff(stored))) return {}
     // If the machine has come back just before the cut, no record says any more that it must be switched on.
     const now = await readRecord(context.store, machines, stored.value.id)
