@@ -56,8 +56,8 @@ export interface Bindings {
   /** Whether `mac` declined `address` and no other machine has got it since. */
   hasDeclined(mac: Mac, address: Ipv4): boolean
   /**
-   * Resolves when the binding is committed. A machine that is already bound on the subnet keeps its binding. Rejects
-   * with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the client then retries.
+   * Resolves when the binding is committed. A machine that is already bound on the subnet keeps its binding, unless
+   * it can return to its reserved address. Rejects with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the client then retries.
    */
   bind(request: BindRequest): Promise<Binding>
   /** Records that the machine has received or renewed a lease. Most calls write nothing. */

@@ -31,7 +31,7 @@ import { startFollowing } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { BindingCopy, type StoredBinding } from './binding-copy.ts'
-import { BindingWriter, replaceBindings } from './binding-writes.ts'
+import { BindingWriter, type GuardedWrite, replaceBindings, withQuarantinedAddress } from './binding-writes.ts'
 import type { BindRequest, Bindings, ServedSubnet } from './bindings.ts'
 import { SpareAddresses } from './spare-addresses.ts'
 
@@ -172,7 +172,10 @@ export class StoreBindings implements Bindings {
 
   lookup(mac: Mac, subnet: ServedSubnet): Binding | undefined {
     const stored = this.#find(mac, subnet)
-    return stored && this.#toBinding(stored, subnet)
+    if (stored === undefined) return undefined
+    const binding = this.#toBinding(stored, subnet)
+    if (this.#dueReservation(mac, subnet) === undefined) return binding
+    return { ...binding, isReservationDue: true }
   }
 
   lookupAddress(address: Ipv4): Mac | undefined {
@@ -187,11 +190,13 @@ export class StoreBindings implements Bindings {
 
   async bind(request: BindRequest): Promise<Binding> {
     const { mac, subnet, address: addressInUse } = request
+    if (addressInUse === undefined && this.lookup(mac, subnet)?.isReservationDue)
+      await this.#isCommittedInTime(this.#returnToReservation(request))
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
       const existing = this.#find(mac, subnet)
       if (addressInUse !== undefined && this.hasDeclined(mac, addressInUse)) {
         const claim = { address: addressInUse, previous: this.#copy.bindingAt(addressInUse) }
-        await this.#write(request, claim, existing)
+        await this.#writer.write(this.#bindingWrite(request, claim, existing))
       } else if (existing === undefined) {
         await this.#bindFreeAddress(request, undefined)
       } else {
@@ -203,7 +208,7 @@ export class StoreBindings implements Bindings {
           await this.#renewFreeAddress(request, existing, binding.address)
         }
         // Without a quorum, the machine keeps its address, because the machine may be needed to repair the cluster.
-        else if (!(await this.#renew(request, existing))) return { ...binding, isExpired: false }
+        else if (!(await this.#isCommittedInTime(this.#startRenewal(existing, request)))) return { ...binding, isExpired: false }
       }
     }
     const binding = this.lookup(mac, subnet)
@@ -292,10 +297,34 @@ export class StoreBindings implements Bindings {
     }
   }
 
-  /** Returns false when the store does not commit the write in time. */
-  async #renew(request: BindRequest, existing: StoredBinding): Promise<boolean> {
+  /** The reserved address that the card has declined, once its quarantine is over. */
+  #dueReservation(mac: Mac, subnet: ServedSubnet): Ipv4 | undefined {
+    const nowMs = this.#options.clock.wallMs()
+    for (const { value } of this.#copy.bindingsOf(mac)) {
+      if (value.reserved !== true || value.declinedMs === undefined) continue
+      const address = parseIpv4(value.address)
+      if (address === undefined || !isHostIn(subnet, address) || this.#isSeenInUse(address)) continue
+      if (isQuarantineOver(value.declinedMs, subnet.settings().leaseSeconds, nowMs)) return address
+    }
+    return undefined
+  }
+
+  /** Does nothing while another host still uses the reserved address. */
+  async #returnToReservation(request: BindRequest): Promise<void> {
+    const { mac, subnet } = request
+    const existing = this.#find(mac, subnet)
+    const address = this.#dueReservation(mac, subnet)
+    if (existing === undefined || address === undefined) return
+    const claim = { address, previous: this.#copy.bindingAt(address) }
+    if (await this.#findsOtherHost(request, address)) return
+    const write = this.#bindingWrite(request, claim, existing)
+    // The lease of the old address may still be valid.
+    await this.#writer.write(withQuarantinedAddress(write, existing.value, this.#options.clock.wallMs()))
+  }
+
+  async #isCommittedInTime(writing: Promise<void>): Promise<boolean> {
     const { clock, log } = this.#options
-    const write = this.#startRenewal(existing, request).then(
+    const write = writing.then(
       () => true,
       (error: unknown) => {
         log.debug('cannot renew a binding', { cause: describeError(error) })
@@ -348,7 +377,7 @@ export class StoreBindings implements Bindings {
   async #bindFreeAddress(request: BindRequest, existing: StoredBinding | undefined): Promise<void> {
     const claim = await this.#claimAddress(request)
     try {
-      await this.#write(request, claim, existing)
+      await this.#writer.write(this.#bindingWrite(request, claim, existing))
     } finally {
       this.#claims.delete(claim.address)
     }
@@ -386,11 +415,11 @@ export class StoreBindings implements Bindings {
   }
 
   /** Binds the claimed address, and ends the machine's `existing` binding on the subnet. */
-  async #write(
+  #bindingWrite(
     { mac, subnet, isNetbootClient }: BindRequest,
     { address, previous }: Claim,
     existing: StoredBinding | undefined,
-  ): Promise<void> {
+  ): GuardedWrite {
     const nowMs = this.#options.clock.wallMs()
     const isReserved = previous?.value.mac === mac && previous.value.reserved === true
     const record: BindingRecord = {
@@ -405,7 +434,7 @@ export class StoreBindings implements Bindings {
       ...(isReserved && { reserved: true }),
     }
     const replaced = [previous, existing].filter((binding) => binding !== undefined)
-    await this.#writer.write(replaceBindings(replaced, record))
+    return replaceBindings(replaced, record)
   }
 
   /**
@@ -413,7 +442,6 @@ export class StoreBindings implements Bindings {
    * address until the caller deletes that entry. Rejects with JGD_POOL_FULL.
    */
   async #claimAddress(request: BindRequest): Promise<Claim> {
-    const { clock, log } = this.#options
     const spares = this.#sparesOn(request.subnet)
     for (let probes = 0; ; probes += 1) {
       // Spare addresses are often adjacent. If another host uses one, then hosts probably use the next ones too.
@@ -422,16 +450,28 @@ export class StoreBindings implements Bindings {
       const claim = { address, previous: this.#copy.bindingAt(address) }
       // ARP does not reach a subnet behind a relay, so skip the probe there. Also stop after `probesMax` probes.
       if (spares === undefined || probes === probesMax) return claim
-      const user = await spares.userOf(address)
-      if (user === undefined || user === request.mac) return claim
+      if (!(await this.#findsOtherHost(request, address))) return claim
       this.#claims.delete(address)
-      if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
-      this.#usedUntilMs.set(address, clock.monotonicMs() + usedByOtherHostMs)
-      log.warn('another host uses an address of the DHCP range', {
-        address: formatIpv4(address),
-        host: user,
-      })
     }
+  }
+
+  /** Probes the address by ARP, and remembers if another host answers. */
+  async #findsOtherHost({ mac, subnet }: BindRequest, address: Ipv4): Promise<boolean> {
+    const { clock, log } = this.#options
+    const user = await this.#sparesOn(subnet)?.userOf(address)
+    if (user === undefined || user === mac) return false
+    if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
+    this.#usedUntilMs.set(address, clock.monotonicMs() + usedByOtherHostMs)
+    log.warn('another host uses an address of the DHCP range', {
+      address: formatIpv4(address),
+      host: user,
+    })
+    return true
+  }
+
+  #isSeenInUse(address: Ipv4): boolean {
+    const untilMs = this.#usedUntilMs.get(address)
+    return untilMs !== undefined && untilMs > this.#options.clock.monotonicMs()
   }
 
   /** Undefined for a subnet behind a relay. */
@@ -469,15 +509,10 @@ export class StoreBindings implements Bindings {
     const { mac, subnet } = request
     const { pool, leaseSeconds } = subnet.settings()
     const name = formatSubnet(subnet)
-    const nowMs = this.#options.clock.wallMs()
     const declined = this.#copy
       .bindingsOf(mac)
       .filter(({ value }) => value.declinedMs !== undefined && value.subnet === name)
-    const reservation = declined.find(
-      ({ value }) =>
-        value.reserved === true && isQuarantineOver(value.declinedMs ?? 0, leaseSeconds, nowMs),
-    )
-    const reservedAddress = parseIpv4(reservation?.value.address ?? '')
+    const reservedAddress = this.#dueReservation(mac, subnet)
     if (reservedAddress !== undefined) return reservedAddress
     this.#requireCapacityFor(request)
     const reserved = this.#reservedOn(subnet)
@@ -532,8 +567,7 @@ export class StoreBindings implements Bindings {
 
   #isTaken(address: Ipv4, leaseSeconds: number): boolean {
     if (this.#claims.has(address) || this.#copy.isUnreadable(address)) return true
-    const usedUntilMs = this.#usedUntilMs.get(address)
-    if (usedUntilMs !== undefined && usedUntilMs > this.#options.clock.monotonicMs()) return true
+    if (this.#isSeenInUse(address)) return true
     const stored = this.#copy.bindingAt(address)
     return stored !== undefined && this.#stateOf(stored.value, leaseSeconds) !== 'free'
   }

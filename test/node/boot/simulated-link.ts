@@ -6,7 +6,7 @@ import type { BootCluster } from '../../../src/node/boot/bindings.ts'
 import type { DhcpServerOptions } from '../../../src/node/boot/dhcp-server.ts'
 import { BootsInProgress } from '../../../src/node/boot/boots-in-progress.ts'
 import { type DhcpServer, openDhcpServer } from '../../../src/node/boot/dhcp-server.ts'
-import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
+import { StoreBindings, type StoreBindingsOptions } from '../../../src/node/boot/store-bindings.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import type { DatagramOptions, Datagrams, Endpoint } from '../../../src/ports/network/datagrams.ts'
 import type { Log } from '../../../src/ports/log.ts'
@@ -109,7 +109,7 @@ type SimulatedLinkChanges = Partial<
     | 'onForeignServer'
     | 'onUnknownRelay'
     | 'onBootStep'
-  >
+  > & Pick<StoreBindingsOptions, 'probe'>
 >
 
 /** `replies` returns what the server has sent since the last `receive`. */
@@ -145,7 +145,7 @@ export async function simulatedLink(
   const stop = new AbortController()
   const { clock, wait } = shiftableClock()
   const shared = { store: access, clock, log: quietLog, signal: stop.signal }
-  const probe = { userOf: async () => undefined }
+  const probe = changes.probe ?? { userOf: async () => undefined }
   const bindings = new StoreBindings({
     ...shared,
     probe,

@@ -16,6 +16,7 @@ export type Decision =
   /**
    * The caller must create or renew the machine's binding (assigned address), and then decide again. This happens if:
    * - The machine has no binding on this link, or only an expired one.
+   * - The machine starts, and may get back the reserved address that it has declined.
    * - The machine renews `address`, which was quarantined after a DECLINE with the machine's MAC address.
    */
   | {
@@ -146,6 +147,8 @@ function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineDhcp
   if (binding === undefined || binding.isExpired || !isHostIn(link.subnet, binding.address)) {
     return needsBinding(packet, undefined)
   }
+  // A renewal never changes the address, because the machine is at work.
+  if (binding.isReservationDue) return needsBinding(packet, undefined)
   return respondWith('offer', packet, binding.address, link, view)
 }
 

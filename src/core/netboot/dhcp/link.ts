@@ -46,6 +46,8 @@ export interface Binding {
    * therefore be renewed in the store before the machine gets a response.
    */
   readonly isExpired: boolean
+  /** The machine has declined its reserved address, and may now try it again. */
+  readonly isReservationDue?: true
 }
 
 /** The cluster's facts about the machine that sent the DHCP packet. */

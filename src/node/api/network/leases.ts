@@ -237,10 +237,11 @@ async function decideReservation(
   if (own === undefined || own.declinedMs !== undefined) {
     await requireAddressUnused(context, mac, text, holder?.value)
   }
-  // After a change of the prefix length, the card may have a binding for each length.
+  // After a change of the prefix length, the card may have a binding for each length. A reservation that it has
+  // declined ends too, or the card would return to it.
   const currentBindings = all.filter(
     ({ value }) =>
-      value.mac === mac && contains(subnet, value.address) && value.declinedMs === undefined,
+      value.mac === mac && contains(subnet, value.address) && (value.declinedMs === undefined || value.reserved === true),
   )
   const record: BindingRecord = {
     v: 1,

@@ -215,3 +215,14 @@ t.test('a reservation replaces the leases in both the old and the widened subnet
     ['10.77.1.20'],
   )
 })
+
+t.test('a new reservation ends one that the card has declined', async (t) => {
+  const node = await makeNodeWithLeases()
+  const declined = { v: 1, mac: newcomer, address: '10.77.0.21', subnet, reserved: true } as const
+  const times = { boundMs: 1, seenMs: 0, declinedMs: 1 }
+  node.store.put(keyspace.bindingsByAddress.put({ ...declined, ...times }, declined.address))
+  await node.ask('PUT', `/v1/leases/${newcomer}`, { address: '10.77.0.22' })
+  const { text } = await node.ask('GET', '/v1/leases')
+  t.match(text, '"10.77.0.22"')
+  t.notMatch(text, '"10.77.0.21"')
+})
