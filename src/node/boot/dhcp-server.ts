@@ -1,7 +1,7 @@
 /** The DHCP server of one link. It receives packets and carries out the decisions of `core/netboot`. */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
-import { classifyClient, observedClient } from '../../core/netboot/dhcp/client.ts'
+import { classifyClient, isScriptRetry, observedClient } from '../../core/netboot/dhcp/client.ts'
 import { decide, decideBootServerRequest } from '../../core/netboot/dhcp/decide.ts'
 import type { Decision } from '../../core/netboot/dhcp/decide.ts'
 import { firstNodeFor } from '../../core/netboot/dhcp/first-node.ts'
@@ -105,6 +105,7 @@ interface ClientPacket extends DhcpPacket {
 const clientOf = (packet: DhcpPacket) => ({
   client: observedClient(packet),
   platform: classifyClient(packet).platform,
+  isRetry: isScriptRetry(packet),
 })
 
 class Server implements DhcpServer {
@@ -229,7 +230,7 @@ class Server implements DhcpServer {
       case 'no-reply':
         if (decision.reason === 'proxy-mode') this.#recordRequestToOtherServer(packet)
         if (decision.reason === 'no-loader') this.#recordNoLoader(packet)
-        if (decision.reason === 'other-server-chosen') this.#onClusterChosen(packet)
+        if (decision.reason === 'other-server-chosen') this.#onOtherNodeChosen(packet)
         return this.#countDropped(decision.reason)
       case 'needs-binding':
         return this.#bindThenReply(packet, decision)
@@ -359,6 +360,14 @@ class Server implements DhcpServer {
    */
   #onClusterChosen({ mac, ciaddr }: DhcpPacket): void {
     if (ciaddr === unspecified) this.#options.boots.useBinding(mac)
+  }
+
+  /** Ends the boot's stage on this node too. Otherwise a later request would end it. */
+  #onOtherNodeChosen(packet: DhcpPacket): void {
+    const { clock, onBootStep } = this.#options
+    this.#onClusterChosen(packet)
+    if (packet.messageType === 'request')
+      onBootStep(packet.mac, { kind: 'ack', ...clientOf(packet) }, clock.wallMs())
   }
 
   #onForeignServer(

@@ -72,7 +72,6 @@ const stagesOfWholeBoot = [
   'has loaded jangada',
   'has loaded root.squashfs',
   'starts the system',
-  'system has an address',
 ]
 
 const admission = (changes: Partial<AdmissionRecord> = {}): AdmissionRecord => ({
@@ -175,7 +174,8 @@ t.test('retrying the request for the boot script does not count as a new boot', 
     ...exchange(0, 'pxe'),
     ...exchange(5, 'ipxe'),
     [7, wait],
-    ...exchange(17, 'ipxe'),
+    [17, { kind: 'discover', client: 'ipxe', isRetry: true }],
+    [18, { kind: 'ack', client: 'ipxe', isRetry: true }],
     [19, wait],
   ])
   t.same(stageTexts(boot), [
@@ -186,6 +186,11 @@ t.test('retrying the request for the boot script does not count as a new boot', 
   t.match(findProblem(boot, 19 * second), { remedy: /jangada boot image import/ })
   const later = bootOf([[27, { kind: 'script' }]], boot)
   t.same(stageTexts(later).slice(-1), ['has its boot script'])
+  const restarted = bootOf([[25, { kind: 'discover', client: 'ipxe' }]], boot)
+  t.same(stageTexts(restarted), ['iPXE requests an address'], 'a restart does')
+  t.equal(findProblem(restarted, 25 * second), undefined)
+  const again = bootOf([[50, { kind: 'discover', client: 'ipxe', isRetry: true }]], later)
+  t.equal(again.earlierEnds.length, 1, 'so does a retry after a failed download')
   t.end()
 })
 
@@ -256,6 +261,7 @@ t.test('the stages that several boot nodes observed are merged into one timeline
   const old = bootOf([...exchange(1, 'pxe'), ...download(3, 'snponly.efi')])
   for (const boots of [
     [firstNode, secondNode, old],
+    [bootOf(wholeBoot), bootOf([...exchange(100, 'pxe'), ...exchange(126, 'os')])],
     [old, secondNode, firstNode],
   ] as [Boot, ...Boot[]][]) {
     t.same(stageTexts(mergeBoots(boots)), stagesOfWholeBoot)

@@ -1,9 +1,13 @@
 /** Several boot nodes on one link. All of them receive the broadcasts of a new machine. */
+import { readFileSync } from 'node:fs'
 import t from 'tap'
+import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { option } from '../../../src/core/netboot/dhcp/options.ts'
 import { firstNodeFor, isInShareOf } from '../../../src/core/netboot/dhcp/first-node.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
+import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import { burstMin } from '../../../src/node/boot/store-bindings.ts'
-import { ip, ipxe, request } from '../../core/netboot/clients.ts'
+import { ip, ipxe, request, serverIdOption } from '../../core/netboot/clients.ts'
 import {
   bootLink,
   runLoopTurns,
@@ -57,3 +61,28 @@ t.test(
     }
   },
 )
+
+t.test('a node that is never chosen follows a boot, and tells retries from restarts', async (t) => {
+  const timeline = new BootTimeline()
+  const { clock, send, wait } = await simulatedLink(t, bootLink, {
+    cluster: { ...simulatedCluster, bootNodeAddresses: () => others },
+    onBootStep: timeline.recordStep,
+  })
+  const chooseOther = async (userClass = 'iPXE'): Promise<number> => {
+    wait(10_000)
+    const client = [...new Map(ipxe).set(option.userClass, utf8(userClass))]
+    const extraOptions = [serverIdOption('10.77.0.11')]
+    await send({ type: 'discover', client }, unconfigured)
+    await send({ type: 'request', client, extraOptions }, unconfigured)
+    return clock.wallMs()
+  }
+  const times = () => timeline.boots[0]?.stages.map((each) => [each.state, each.lastMs])
+  const startMs = await chooseOther()
+  for (const name of ['retry', 'disk']) {
+    const script = readFileSync(new URL(`../../../ipxe/${name}.ipxe`, import.meta.url), 'utf8')
+    await chooseOther(/set user-class (\S+)/.exec(script)?.[1])
+  }
+  t.same(times(), [['done', startMs]])
+  const restartMs = await chooseOther()
+  t.same(times(), [['done', restartMs]])
+})

@@ -175,6 +175,7 @@ async function untilFresh(run: () => Promise<{ out: string }>, pattern: RegExp):
 
 t.test('the output names a boot node that does not respond', async (t) => {
   const { jangada } = await bootCluster(t, () => [], {
+    clock: { ...systemClock(), after: (ms, fire) => systemClock().after(ms / 10, fire) },
     answers: [
       answering(bootsCall, (id) => (id === ids.n2 ? new Promise(() => undefined) : noBoots())),
     ],
@@ -183,7 +184,7 @@ t.test('the output names a boot node that does not respond', async (t) => {
     code: 1,
     err: /^no boot node remembers a boot\n[^]*\nno response from n2\n$/,
   })
-  t.match(await jangada('boots n9'), { code: 1, err: /no boot node remembers a boot of n9/ })
+  t.match(await jangada('boots n9'), { code: 1, err: /n2.*no boot node remembers a boot of n9/ })
 })
 
 const noBoots = async (): Promise<BootsOfNode> => ({ wallMs: Date.now(), boots: [] })

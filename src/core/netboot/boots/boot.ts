@@ -90,6 +90,9 @@ export function applyBootStep(
   atMs: number,
 ): Boot | undefined {
   const change = changeOf(step)
+  // A machine that waits for its boot script requests an address before each retry.
+  const isRetry = 'client' in step && step.isRetry === true && change.startsAttempt
+  if (isRetry && !(known !== undefined && hasScript(known))) return known
   if (!belongsToBoot(known, change, atMs)) return known
   const platform = ('platform' in step ? step.platform : undefined) ?? known?.platform
   const machine = { mac, ...(platform !== undefined && { platform }) }
@@ -221,11 +224,7 @@ const addressChange = (
 function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: number): boolean {
   if (change.kind !== 'address') return true
   const { subject, startsAttempt } = change
-  // A machine that waits for its boot script requests an address before each retry. That is not a new boot.
-  if (subject === 'iPXE' && known !== undefined && !isSilent(known, atMs)) {
-    const script = known.stages.findLast(({ kind }) => kind === 'script')
-    if (script?.state === 'failed') return false
-  }
+  if (subject === 'system' && known !== undefined && hasSystemAddress(known)) return false
   // If no DISCOVER came first, this step belongs to a running system that renews its DHCP lease.
   if (!startsAttempt) {
     const stage = known?.stages.findLast((each) => isSameStage(each, change))
@@ -239,6 +238,18 @@ function belongsToBoot(known: Boot | undefined, change: StageChange, atMs: numbe
   return kind !== 'unsupported' && (kind !== 'file' || state === 'done')
 }
 
+const hasScript = ({ stages }: Boot): boolean =>
+  stages.some(({ kind, state }) => (kind === 'script' || kind === 'disk') && state === 'done')
+
+const systemAddress = { kind: 'address', subject: 'system' } as const
+
+/** Only the system's first address is a stage. The initramfs and systemd-networkd both request it again. */
+const hasSystemAddress = ({ stages }: Boot): boolean =>
+  stages.some(
+    (stage) =>
+      stage.kind === 'system' || (isSameStage(stage, systemAddress) && stage.state === 'done'),
+  )
+
 const isSilent = (boot: Boot, atMs: number): boolean => atMs - lastMsOf(boot) > silentMsMax
 
 export const lastMsOf = ({ stages }: Boot): number =>
@@ -246,7 +257,7 @@ export const lastMsOf = ({ stages }: Boot): number =>
 
 /**
  * A DHCP request from the firmware begins a new boot, unless it is a retry. A request from iPXE begins a new boot
- * if the machine already has its boot script: in that case, either the machine has restarted and its firmware is iPXE,
+ * if iPXE had an address before: in that case, either the machine has restarted and its firmware is iPXE,
  * or iPXE could not load the files and starts over.
  */
 function beginsBoot(
@@ -257,7 +268,12 @@ function beginsBoot(
   if (kind !== 'address' || !startsAttempt || subject === 'system') return false
   if (isSilent(boot, atMs)) return true
   if (subject === 'iPXE') {
-    return boot.stages.some((stage) => stage.kind === 'script' || stage.kind === 'disk')
+    return boot.stages.some(
+      (stage) =>
+        stage.kind === 'script' ||
+        stage.kind === 'disk' ||
+        (isSameStage(stage, { kind, subject }) && stage.state === 'done'),
+    )
   }
   return boot.stages.some((stage) => stage.subject !== subject || stage.state === 'done')
 }
@@ -312,6 +328,8 @@ export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot
     const at = merged?.stages.findLastIndex((each) => isSameStage(each, stage)) ?? -1
     const known = merged?.stages[at]
     if (merged === undefined || known === undefined || stage.beganMs > known.lastMs + sameTimeMs) {
+      // A node that has missed the system's first request has recorded a later one.
+      if (merged && isSameStage(stage, systemAddress) && hasSystemAddress(merged)) continue
       const isNew =
         merged === undefined || beginsBoot(merged, { ...stage, startsAttempt: true }, stage.beganMs)
       merged = { mac, stages: [...(isNew ? [] : (merged?.stages ?? [])), stage], earlierEnds: [] }
@@ -399,7 +417,6 @@ function admissionStage(admission: AdmissionRecord): readonly BootStage[] {
   if (waitsSinceMs !== undefined) {
     return [{ ...stage, state: 'running', beganMs: waitsSinceMs, lastMs: waitsSinceMs }]
   }
-  if (state === 'refused') return []
   return [{ ...stage, state: 'done', beganMs: requestedMs, lastMs: decidedMs }]
 }
 

@@ -8,6 +8,8 @@ interface ClientStep {
   readonly client: DhcpClient['kind']
   /** Firmware and iPXE name it. */
   readonly platform?: Platform | undefined
+  /** iPXE asks because its script told it to, and not because the machine has started. */
+  readonly isRetry?: boolean
 }
 
 /**

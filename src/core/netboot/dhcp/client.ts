@@ -61,6 +61,12 @@ export function observedClient({ mac, options }: Request): DhcpClient['kind'] {
   return kind === 'ipxe' && vendorClass.startsWith('udhcp') ? 'os' : kind
 }
 
+/** The scripts in `ipxe/` set this user class before they repeat the DHCP request. A restart resets it. */
+const retryUserClass = 'iPXE-retry'
+
+export const isScriptRetry = ({ options }: Request): boolean =>
+  fromUtf8(options.get(option.userClass) ?? new Uint8Array()) === retryUserClass
+
 /** Reads the first 16-bit number of option 93. Firmware sends its own architecture first. */
 function platformOf({ mac, options }: Request): Platform | undefined {
   const value = options.get(option.clientArchitecture)
@@ -97,5 +103,6 @@ function isCapableIpxe(options: Options): boolean {
 /** Accepts option 77 in two forms: plain text, as iPXE sends it, and length-prefixed text (RFC 3004). */
 function hasIpxeUserClass(value: Uint8Array | undefined): boolean {
   if (value === undefined) return false
-  return fromUtf8(value) === 'iPXE' || (value[0] === 4 && fromUtf8(value.subarray(1, 5)) === 'iPXE')
+  if (value[0] === 4) return fromUtf8(value.subarray(1, 5)) === 'iPXE'
+  return ['iPXE', retryUserClass].includes(fromUtf8(value))
 }

@@ -28,11 +28,9 @@ import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */
 const cacheTtlMs = 1000
-/** A boot node that does not answer within this time is left out. */
-const responseTimeoutMs = 1000
 
 export const bootRoutes = (context: ApiContext): Route[] => {
-  const source = new BootsSource(context)
+  const source = new BootsSource(context, bootsCall.timeoutMs)
   return [
     route({
       method: 'GET',
@@ -64,7 +62,7 @@ export const bootRoutes = (context: ApiContext): Route[] => {
         const candidates = isAdmitted
           ? withoutPendingMachines(admitted, response.boots)
           : response.boots
-        return { ...response, boots: [findBoot(candidates, machine)] }
+        return { ...response, boots: [findBoot(candidates, machine, response.silentNodes)] }
       },
     }),
   ]
@@ -85,16 +83,17 @@ function withoutPendingMachines(
   return boots.filter(({ machine }) => machine === null || ids.has(machine))
 }
 
-function findBoot(boots: readonly BootRow[], text: string): BootRow {
+function findBoot(boots: readonly BootRow[], text: string, silentNodes: readonly string[]): BootRow {
   const mac = parseMac(text)
   const byMac = boots.find((boot) => boot.mac === mac)
   if (byMac !== undefined) return byMac
+  const silence = silentNodes.length === 0 ? '' : `no response from ${silentNodes.join(', ')}, and `
   return findByIdOrName(
     boots,
     text,
     ({ machine, name }) => ({ id: machine ?? '', name: name ?? '' }),
     {
-      noMatch: `no boot node remembers a boot of ${text}`,
+      noMatch: `${silence}no boot node remembers a boot of ${text}`,
       hint: '"jangada boots" lists the machines by MAC address until they ask to join',
     },
   )
@@ -108,9 +107,12 @@ interface BootsViews {
 
 export class BootsSource {
   readonly #context: ApiContext
+  readonly #timeoutMs: number
   #last: { readonly atMs: number; readonly response: Promise<BootsViews> } | undefined
 
-  constructor(context: ApiContext) {
+  /** A boot node that does not answer within `timeoutMs` is left out. */
+  constructor(context: ApiContext, timeoutMs: number) {
+    this.#timeoutMs = timeoutMs
     this.#context = context
   }
 
@@ -153,8 +155,9 @@ export class BootsSource {
   /** Undefined when the machine does not answer in time. */
   async #ask(machine: MachineId): Promise<readonly Boot[] | undefined> {
     const { clock, askMachine } = this.#context
-    const response = await waitAtMost(clock, responseTimeoutMs, askMachine(machine, bootsCall, {}))
-    return response && withLocalTimes(response, clock.wallMs())
+    const askedMs = clock.wallMs()
+    const response = await waitAtMost(clock, this.#timeoutMs, askMachine(machine, bootsCall, {}))
+    return response && withLocalTimes(response, askedMs, clock.wallMs())
   }
 }
 
@@ -174,10 +177,11 @@ function withoutClaims(
 /** Clock skew below this value does not matter, and cannot be distinguished from network latency. */
 const clockSkewMsMin = 1000
 
-/** Converts the times of the boots to this node's clock. `nowMs` is when the response arrived. */
-function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
+/** Converts the times of the boots to this node's clock. The other node has read its clock between `askedMs` and `answeredMs`. */
+function withLocalTimes({ wallMs, boots }: BootsOfNode, askedMs: number, answeredMs: number): readonly Boot[] {
+  const nearestMs = Math.min(Math.max(wallMs, askedMs), answeredMs)
   // Rounded, so that the times stay the same from one response to the next.
-  const aheadMs = Math.round((wallMs - nowMs) / clockSkewMsMin) * clockSkewMsMin
+  const aheadMs = Math.round((wallMs - nearestMs) / clockSkewMsMin) * clockSkewMsMin
   const shift = <T extends { readonly beganMs: number; readonly lastMs: number }>(stage: T): T => ({
     ...stage,
     beganMs: stage.beganMs - aheadMs,

@@ -30,6 +30,9 @@ import {
 } from './status.ts'
 import { jsonChunksYielding } from '../long-json.ts'
 
+/** A slow boot node must not hold up the rest of the status. */
+const bootsTimeoutMs = 1000
+
 /**
  * `monitors` are callers with only the scope `monitor`, and `readers` have at least the scope `read`. Only readers see
  * the messages of units and the reasons of services, which can hold secrets from a command line.
@@ -58,7 +61,7 @@ export class StatusText {
 
   constructor(context: ApiContext) {
     this.#context = context
-    this.#boots = new BootsSource(context)
+    this.#boots = new BootsSource(context, bootsTimeoutMs)
   }
 
   /** JSON in UTF-8. Returns the same `Uint8Array` until the status changes. */
