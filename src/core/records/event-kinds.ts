@@ -116,7 +116,6 @@ const eventKinds = {
   'machine.reboot-changed': 'public',
   'machine.reboot-failed': () => 'a rolling reboot has stopped',
   'machine.reboot-waiting': () => 'a rolling reboot cannot continue yet',
-  'machine.refused': () => 'an operator has refused a machine',
   'machine.requests-deleted': 'public',
   'machine.seen-off': 'public',
   'machine.shutting-down': 'public',

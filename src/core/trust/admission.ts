@@ -64,7 +64,6 @@ export function decideAdmission(request: AdmissionRequest): AdmissionDecision {
     const message = `the id ${id} belongs to ${name} (${address}), which is ready in the cluster with another key`
     return refuse('JGD_MACHINE_LIVE', message, 'stop that machine first, or wait until it is lost')
   }
-  if (admission?.state === 'refused') return refusedByOperator
   switch (proof.kind) {
     case 'token':
       return { kind: 'admit', roleCeiling: proof.roleCeiling, sticky: false }
@@ -134,18 +133,10 @@ function decideKnownKey(known: AdmissionRecord, proof: Proof): AdmissionDecision
       if (proof.policy !== 'auto' || proof.mayVote) return { kind: 'wait' }
       return { kind: 'admit', roleCeiling: known.roleCeiling, sticky: known.sticky }
     }
-    case 'refused':
-      return refusedByOperator
     default:
       return assertNever(known.state)
   }
 }
-
-const refusedByOperator = refuse(
-  'JGD_FORBIDDEN',
-  'an operator refused this machine',
-  'to admit it anyway: jangada machine admit ID',
-)
 
 export const isApproved = (admission: Pick<AdmissionRecord, 'state'>): boolean =>
   admission.state === 'approved' || admission.state === 'joined'
@@ -338,18 +329,14 @@ export const hasObsoleteKeyRequest = (
 
 /**
  * Maps each MAC address to an admission. A machine can report any MAC address, so admitted machines take precedence
- * over pending ones, and pending ones over refused ones. Within each of these groups the latest request wins, because a
+ * over pending ones. Within each of these groups the latest request wins, because a
  * machine whose UUID has changed has two admissions with the same MAC address. A `newKeyRequest` that still waits for
  * approval is ignored.
  */
 export function admissionsByMac(
   admissions: readonly AdmissionRecord[],
 ): ReadonlyMap<string, AdmissionRecord> {
-  const rankOf = (admission: AdmissionRecord): number => {
-    if (isApproved(admission)) return 2
-    if (admission.state === 'pending') return 1
-    return 0
-  }
+  const rankOf = (admission: AdmissionRecord): number => (isApproved(admission) ? 1 : 0)
   return new Map(
     admissions
       .toSorted((a, b) => rankOf(a) - rankOf(b) || a.requestedMs - b.requestedMs)

@@ -101,7 +101,7 @@ export type UsageResponse = Shape<typeof usageResponseSchema>
 
 export const admissionResponseSchema = namedSchema('AdmissionResponse', 'An admitted machine.', {
   ...machine,
-  state: oneOf(['pending', 'approved', 'joined', 'refused'], '`joined`: it has its certificate.'),
+  state: oneOf(['pending', 'approved', 'joined'], '`joined`: it has its certificate.'),
   sticky: boolean('The approval stays valid when the machine reboots.'),
   mayVote: boolean('The machine may become a voter.'),
 })

@@ -24,7 +24,7 @@ export async function readBmcs(store: RecordReader, added?: BmcRecord): Promise<
   const claimants = (await listRecords(store, admissions, 'local')).flatMap(({ value }) => {
     // A machine can change what it reports later, but not what it was admitted with.
     const uuid = usableUuid((value.admittedHardware ?? value).uuid)
-    if (uuid === undefined || value.state === 'refused') return []
+    if (uuid === undefined) return []
     const id = value.machineId
     return { id, uuid, isAdmitted: isApproved(value), hasLeftBoard: moved.has(id) }
   })

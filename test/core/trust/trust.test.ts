@@ -339,18 +339,6 @@ t.test('a pending key replaces the admitted key only after approval', async (t) 
   t.match(decideAdmission(requestWithNonce({ admission: approved })), { kind: 'admit' })
 })
 
-t.test('a refused machine stays refused with any key, by nonce or by token', async (t) => {
-  const refused = joinedAdmission({ state: 'refused' })
-  for (const keyHash of [key('1'), key('2')]) {
-    t.match(decideAdmission(requestWithNonce({ admission: refused, keyHash })), {
-      code: 'JGD_FORBIDDEN',
-    })
-    t.match(decideAdmission(requestWithToken({ admission: refused, keyHash })), {
-      code: 'JGD_FORBIDDEN',
-    })
-  }
-})
-
 t.test('a certificate must name the right cluster and machine', async (t) => {
   const claim = { clusterId: cluster, machineId: id }
   t.match(checkCertificate(claim, cluster), { kind: 'ours', machineId: id })

@@ -37,7 +37,6 @@ import {
   recordMachine,
   type Cluster,
   revoke,
-  refuseMachine,
 } from './fixture.ts'
 
 const hourMs = 3_600_000
@@ -643,18 +642,19 @@ t.test('two machines with the same UUID get different ids', async (t) => {
   t.equal(second.files.machineId, '6a616e676164616d6163525400999999')
 })
 
-t.test('a refused machine cannot join, and is admitted only with the expected key', async (t) => {
+t.test('a machine is admitted only with the expected key', async (t) => {
   const cluster = await makeCluster(t)
   const facts = factsOf(8)
   const nonce = await nonceFor(cluster, facts)
-  const refuse = (): void => {
-    void refuseMachine(cluster.context, idOf(facts))
-  }
-  await t.rejects(boot(cluster, nonce, facts, undefined, refuse), { code: 'JGD_FORBIDDEN' })
+  const pending = Promise.withResolvers<string>()
+  const joining = boot(cluster, nonce, facts, undefined, pending.resolve)
+  await pending.promise
   await t.rejects(admit(cluster.context, idOf(factsOf(9))), { code: 'JGD_NOT_FOUND' })
   await t.rejects(admit(cluster.context, idOf(facts), { keyHash: '0'.repeat(64) }), {
     code: 'JGD_CONFLICT',
   })
+  await admit(cluster.context, idOf(facts))
+  await joining
 })
 
 t.test('a machine can renew its certificate only with its admitted key', async (t) => {

@@ -233,9 +233,3 @@ export async function revoke({ store }: EnrolContext, id: MachineId): Promise<vo
   const then = [{ kind: 'delete', key: keyspace.admissions.key(id) } as const]
   await store.transact({ compare: [], then, otherwise: [] })
 }
-
-export async function refuseMachine({ store }: EnrolContext, id: MachineId): Promise<void> {
-  const found = await readRecord(store, keyspace.admissions, id)
-  const then = [keyspace.admissions.put({ ...found!.value, state: 'refused' }, id)]
-  await store.transact({ compare: [], then, otherwise: [] })
-}

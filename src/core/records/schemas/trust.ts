@@ -12,7 +12,6 @@ export const admissionSchema = Type.Object({
     Type.Literal('pending'),
     Type.Literal('approved'),
     Type.Literal('joined'),
-    Type.Literal('refused'),
   ]),
   /** The hash of the key that was admitted or waits for admission. */
   keyHash,

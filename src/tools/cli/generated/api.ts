@@ -162,7 +162,7 @@ export interface AdmissionResponse {
   /** The name of the machine. */
   name: string
   /** `joined`: it has its certificate. */
-  state: 'pending' | 'approved' | 'joined' | 'refused'
+  state: 'pending' | 'approved' | 'joined'
   /** The approval stays valid when the machine reboots. */
   sticky: boolean
   /** The machine may become a voter. */

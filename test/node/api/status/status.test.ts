@@ -237,7 +237,6 @@ t.test('the message of an event is hidden unless its kind is known to be public'
     'machine.stays-on',
     'access.refused',
     'machine.pending',
-    'machine.refused',
     'machine.unreachable',
     'boot.dhcp-mode',
   ]
@@ -272,8 +271,7 @@ t.test(
     const claims = { name: 'claimed-name', address: 'claimed-address', macs: [mac], uuid: '' }
     const applicant = { ...claims, machineId: ids.n3, keyHash: 'a'.repeat(64), publicKey: '' }
     const pending = pendingRecord(undefined, applicant, 1)
-    const refused = { ...pending, state: 'refused' } as const
-    for (const admission of [pending, refused, approve(pending, 'sticky', 'worker', 2)]) {
+    for (const admission of [pending, approve(pending, 'sticky', 'worker', 2)]) {
       const node = await populatedNode({
         dashboard: { loadRenderer, stopSignal: stop.signal },
         answers: [answering(bootsCall, async () => ({ wallMs: 2000, boots }) as BootsOfNode)],
