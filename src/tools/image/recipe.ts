@@ -124,6 +124,28 @@ export const removedFromRoot = [
   'usr/bin/ctr',
   'usr/bin/containerd-shim',
   'usr/bin/containerd-shim-runc-v1',
+  // Tools that come with the packages, for work that such a machine never does.
+  'usr/bin/btrfs-convert',
+  'usr/bin/btrfs-find-root',
+  'usr/bin/btrfs-image',
+  'usr/bin/btrfs-map-logical',
+  'usr/bin/btrfs-select-super',
+  'usr/bin/localedef',
+  'usr/bin/pzstd',
+  'usr/lib/openssh/ssh-keysign',
+  'usr/lib/openssh/ssh-pkcs11-helper',
+  'usr/lib/openssh/ssh-sk-helper',
+  // cloud-init needs these only to sign requests to a cloud's metadata service.
+  'usr/lib/python3/dist-packages/bcrypt',
+  'usr/lib/python3/dist-packages/cryptography',
+  'usr/lib/python3/dist-packages/jwt',
+  'usr/lib/python3/dist-packages/oauthlib',
+  // Python's help and tests.
+  'usr/lib/python3.13/pydoc_data',
+  'usr/lib/python3.13/test',
+  // Berkeley DB, for `arpd`, `pam_userdb` and Python's `dbm`.
+  'usr/lib/x86_64-linux-gnu/libdb-5.3.so',
+  'usr/lib/aarch64-linux-gnu/libdb-5.3.so',
   // Package sources, caches and logs of the build.
   'etc/apt',
   'var/cache/apt',

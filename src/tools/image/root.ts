@@ -96,6 +96,13 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     // first-boot setup.
     { kind: 'file', path: 'etc/machine-id', content: '', mode: 0o444 },
     { kind: 'file', path: 'etc/fstab', content: '', mode: 0o644 },
+    // ipmitool's list of vendors has 5 MB. It does not start with an empty one.
+    {
+      kind: 'file',
+      path: 'usr/share/misc/enterprise-numbers.txt',
+      content: '0\n  Reserved\n',
+      mode: 0o644,
+    },
     { kind: 'file', path: 'etc/hosts', content: hosts, mode: 0o644 },
     ...maskedUnits.map((unit) => link(`${units}/${unit}`, '/dev/null')),
     ...maskedGenerators.map((name) => link(`etc/systemd/system-generators/${name}`, '/dev/null')),
