@@ -36,7 +36,14 @@ function makeDisk(t: Test, source?: string, bytes = diskBytes, sectorBytes = 512
     writeFileSync(file, '')
     truncateSync(file, bytes)
   } else run('cp', '--sparse=always', source, file)
-  const device = run('losetup', '--find', '--show', '--partscan', `--sector-size=${sectorBytes}`, file)
+  const device = run(
+    'losetup',
+    '--find',
+    '--show',
+    '--partscan',
+    `--sector-size=${sectorBytes}`,
+    file,
+  )
   // The exit code is ignored, because `partx` fails if the copy has no partition table.
   if (source !== undefined) spawnSync('partx', ['--update', device])
   t.teardown(() => {

@@ -31,7 +31,12 @@ import { startFollowing } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { BindingCopy, type StoredBinding } from './binding-copy.ts'
-import { BindingWriter, type GuardedWrite, replaceBindings, withQuarantinedAddress } from './binding-writes.ts'
+import {
+  BindingWriter,
+  type GuardedWrite,
+  replaceBindings,
+  withQuarantinedAddress,
+} from './binding-writes.ts'
 import type { BindRequest, Bindings, ServedSubnet } from './bindings.ts'
 import { SpareAddresses } from './spare-addresses.ts'
 
@@ -196,7 +201,7 @@ export class StoreBindings implements Bindings {
       const existing = this.#find(mac, subnet)
       if (addressInUse !== undefined && this.hasDeclined(mac, addressInUse)) {
         const claim = { address: addressInUse, previous: this.#copy.bindingAt(addressInUse) }
-        await this.#writer.write(this.#bindingWrite(request, claim, existing))
+        await this.#write(request, claim, existing)
       } else if (existing === undefined) {
         await this.#bindFreeAddress(request, undefined)
       } else {
@@ -208,7 +213,8 @@ export class StoreBindings implements Bindings {
           await this.#renewFreeAddress(request, existing, binding.address)
         }
         // Without a quorum, the machine keeps its address, because the machine may be needed to repair the cluster.
-        else if (!(await this.#isCommittedInTime(this.#startRenewal(existing, request)))) return { ...binding, isExpired: false }
+        else if (!(await this.#isCommittedInTime(this.#startRenewal(existing, request))))
+          return { ...binding, isExpired: false }
       }
     }
     const binding = this.lookup(mac, subnet)
@@ -303,7 +309,8 @@ export class StoreBindings implements Bindings {
     for (const { value } of this.#copy.bindingsOf(mac)) {
       if (value.reserved !== true || value.declinedMs === undefined) continue
       const address = parseIpv4(value.address)
-      if (address === undefined || !isHostIn(subnet, address) || this.#isSeenInUse(address)) continue
+      if (address === undefined || !isHostIn(subnet, address) || this.#isSeenInUse(address))
+        continue
       if (isQuarantineOver(value.declinedMs, subnet.settings().leaseSeconds, nowMs)) return address
     }
     return undefined
@@ -319,7 +326,9 @@ export class StoreBindings implements Bindings {
     if (await this.#findsOtherHost(request, address)) return
     const write = this.#bindingWrite(request, claim, existing)
     // The lease of the old address may still be valid.
-    await this.#writer.write(withQuarantinedAddress(write, existing.value, this.#options.clock.wallMs()))
+    await this.#writer.write(
+      withQuarantinedAddress(write, existing.value, this.#options.clock.wallMs()),
+    )
   }
 
   async #isCommittedInTime(writing: Promise<void>): Promise<boolean> {
@@ -377,7 +386,7 @@ export class StoreBindings implements Bindings {
   async #bindFreeAddress(request: BindRequest, existing: StoredBinding | undefined): Promise<void> {
     const claim = await this.#claimAddress(request)
     try {
-      await this.#writer.write(this.#bindingWrite(request, claim, existing))
+      await this.#write(request, claim, existing)
     } finally {
       this.#claims.delete(claim.address)
     }
@@ -412,6 +421,14 @@ export class StoreBindings implements Bindings {
     for (let at = 0; at < old.length && !signal.aborted; at += deletionsPerWriteMax) {
       await this.#writer.write(replaceBindings(old.slice(at, at + deletionsPerWriteMax)))
     }
+  }
+
+  async #write(
+    request: BindRequest,
+    claim: Claim,
+    existing: StoredBinding | undefined,
+  ): Promise<void> {
+    await this.#writer.write(this.#bindingWrite(request, claim, existing))
   }
 
   /** Binds the claimed address, and ends the machine's `existing` binding on the subnet. */

@@ -89,7 +89,10 @@ async function bootDisk(
   const drive = [
     ['-drive', `id=disk,if=none,file=${file},format=raw`],
     ['-serial', 'stdio'],
-    ['-device', `virtio-blk-pci,drive=disk,${sectors},bootindex=${surroundings === undefined ? 0 : 2}`],
+    [
+      '-device',
+      `virtio-blk-pci,drive=disk,${sectors},bootindex=${surroundings === undefined ? 0 : 2}`,
+    ],
   ].flat()
   if (surroundings?.firstDisk !== undefined) {
     const first = `id=first,if=none,file=${surroundings.firstDisk},format=raw,readonly=on`
@@ -230,26 +233,29 @@ t.test(
   },
 )
 
-t.test('GRUB is copied to a prepared disk only once, and starts with sectors of 4096 bytes', async (t) => {
-  const sectorBytes = 4096
-  const { name, file } = makeEmptyDisk(t, undefined, sectorBytes)
-  const devices = systemBlockDevices({ names: [name] })
-  const owner = { clusterId: 'c1'.repeat(16), machineId: 'a1'.repeat(16), preparedMs: 1 }
-  await devices.prepare(name, owner)
-  await devices.finish(name)
-  const mountPoint = path.join(directory, 'mounted')
-  await devices.mount(name, mountPoint)
-  const settle = (): string =>
-    execFileSync('sh', ['systemd/image/settle-boot-disk'], {
-      env: { ...process.env, LOADERS: loaders, DISK: mountPoint },
-      encoding: 'utf8',
-    })
-  try {
-    writeSlots(mountPoint, { a: 'echo "test: $name $tries"\nreboot\n' })
-    t.match(settle(), `copying GRUB to /dev/${name}`)
-    t.equal(settle(), '')
-  } finally {
-    await devices.unmount(mountPoint)
-  }
-  t.same(await bootDisk({ file, sectorBytes }, 2, 'secure-boot'), ['test: a x', 'test: a xx'])
-})
+t.test(
+  'GRUB is copied to a prepared disk only once, and starts with sectors of 4096 bytes',
+  async (t) => {
+    const sectorBytes = 4096
+    const { name, file } = makeEmptyDisk(t, 2 ** 32, sectorBytes)
+    const devices = systemBlockDevices({ names: [name] })
+    const owner = { clusterId: 'c1'.repeat(16), machineId: 'a1'.repeat(16), preparedMs: 1 }
+    await devices.prepare(name, owner)
+    await devices.finish(name)
+    const mountPoint = path.join(directory, 'mounted')
+    await devices.mount(name, mountPoint)
+    const settle = (): string =>
+      execFileSync('sh', ['systemd/image/settle-boot-disk'], {
+        env: { ...process.env, LOADERS: loaders, DISK: mountPoint },
+        encoding: 'utf8',
+      })
+    try {
+      writeSlots(mountPoint, { a: 'echo "test: $name $tries"\nreboot\n' })
+      t.match(settle(), `copying GRUB to /dev/${name}`)
+      t.equal(settle(), '')
+    } finally {
+      await devices.unmount(mountPoint)
+    }
+    t.same(await bootDisk({ file, sectorBytes }, 2, 'secure-boot'), ['test: a x', 'test: a xx'])
+  },
+)

@@ -109,7 +109,8 @@ type SimulatedLinkChanges = Partial<
     | 'onForeignServer'
     | 'onUnknownRelay'
     | 'onBootStep'
-  > & Pick<StoreBindingsOptions, 'probe'>
+  > &
+    Pick<StoreBindingsOptions, 'probe'>
 >
 
 /** `replies` returns what the server has sent since the last `receive`. */

@@ -28,7 +28,6 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import type { Log } from '../../../src/ports/log.ts'
 import { reusedIdentity } from '../../support/reused-identity.ts'
 import { localStore, type LocalAccess } from '../boot/local-store.ts'
-import { readRecord } from '../../../src/node/cluster-state/record-access.ts'
 
 export const silent: Log = {
   debug: () => undefined,

@@ -209,21 +209,35 @@ t.test('each size of sectors gets the same partitions, and a matching FAT for UE
   const files = ['shim/shimaa64', 'shim/mmaa64', 'grub/arm64-efi-signed/grubaa64']
   await writeTree(
     directory,
-    files.map((name) => ({ kind: 'file', path: `usr/lib/${name}.efi.signed`, content: name, mode: 0o644 })),
+    files.map((name) => ({
+      kind: 'file',
+      path: `usr/lib/${name}.efi.signed`,
+      content: name,
+      mode: 0o644,
+    })),
   )
   await buildLoaders(directory, directory, '', 'arm64')
   for (const sectorBytes of [512, 4096]) {
-    const { name } = makeEmptyDisk(t, diskBytes, sectorBytes)
+    const { name } = makeEmptyDisk(t, 2 ** 32, sectorBytes)
     const devices = systemBlockDevices({ names: [name] })
     await devices.prepare(name, owner)
     t.same((await readDisk(name)).label, { kind: 'unfinished' })
     await devices.finish(name)
     const startOf = (at: number) => readFileSync(`/sys/class/block/${name}p${at}/start`, 'utf8')
-    t.same([1, 2, 3].map((at) => Number(startOf(at)) / 2048), [1, 2, 66])
+    t.same(
+      [1, 2, 3].map((at) => Number(startOf(at)) / 2048),
+      [1, 2, 66],
+    )
     const mountPoint = `${directory}/mounted`
     await devices.mount(name, mountPoint)
     try {
-      run('env', `LOADERS=${directory}`, `DISK=${mountPoint}`, 'sh', 'systemd/image/settle-boot-disk')
+      run(
+        'env',
+        `LOADERS=${directory}`,
+        `DISK=${mountPoint}`,
+        'sh',
+        'systemd/image/settle-boot-disk',
+      )
     } finally {
       await devices.unmount(mountPoint)
     }

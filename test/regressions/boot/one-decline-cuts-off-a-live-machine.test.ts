@@ -6,7 +6,12 @@
 import t from 'tap'
 import { replaceBindings } from '../../../src/node/boot/binding-writes.ts'
 import { ip, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'
-import { bootLink, runLoopTurns, simulatedLink, unconfigured } from '../../node/boot/simulated-link.ts'
+import {
+  bootLink,
+  runLoopTurns,
+  simulatedLink,
+  unconfigured,
+} from '../../node/boot/simulated-link.ts'
 
 t.test('a live machine keeps its address after a spoofed DECLINE', async (t) => {
   const { bindings, lease, send, wait } = await simulatedLink(t)

@@ -88,7 +88,11 @@ function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
  * Boots a machine: the initramfs requests an address on the first card. The result's `systemd` is the directory with
  * the machine's networkd settings.
  */
-async function bootMachine(t: Test, { machine }: Network, getAddress = 'configure_network'): Promise<{ systemd: string }> {
+async function bootMachine(
+  t: Test,
+  { machine }: Network,
+  getAddress = 'configure_network',
+): Promise<{ systemd: string }> {
   const shell = await initramfsShell(t)
   const systemd = path.join(shell.root, 'etc/systemd/network')
   mkdirSync(systemd, { recursive: true })

@@ -8,11 +8,7 @@ import { diskPermissionSchema, disksSchema } from './machine.ts'
 export const admissionSchema = Type.Object({
   v: version,
   machineId: hexId,
-  state: Type.Union([
-    Type.Literal('pending'),
-    Type.Literal('approved'),
-    Type.Literal('joined'),
-  ]),
+  state: Type.Union([Type.Literal('pending'), Type.Literal('approved'), Type.Literal('joined')]),
   /** The hash of the key that was admitted or waits for admission. */
   keyHash,
   /** The SubjectPublicKeyInfo of that key, in base64. The cluster's secrets are encrypted for this key. */

@@ -83,7 +83,11 @@ function withoutPendingMachines(
   return boots.filter(({ machine }) => machine === null || ids.has(machine))
 }
 
-function findBoot(boots: readonly BootRow[], text: string, silentNodes: readonly string[]): BootRow {
+function findBoot(
+  boots: readonly BootRow[],
+  text: string,
+  silentNodes: readonly string[],
+): BootRow {
   const mac = parseMac(text)
   const byMac = boots.find((boot) => boot.mac === mac)
   if (byMac !== undefined) return byMac
@@ -178,7 +182,11 @@ function withoutClaims(
 const clockSkewMsMin = 1000
 
 /** Converts the times of the boots to this node's clock. The other node has read its clock between `askedMs` and `answeredMs`. */
-function withLocalTimes({ wallMs, boots }: BootsOfNode, askedMs: number, answeredMs: number): readonly Boot[] {
+function withLocalTimes(
+  { wallMs, boots }: BootsOfNode,
+  askedMs: number,
+  answeredMs: number,
+): readonly Boot[] {
   const nearestMs = Math.min(Math.max(wallMs, askedMs), answeredMs)
   // Rounded, so that the times stay the same from one response to the next.
   const aheadMs = Math.round((wallMs - nearestMs) / clockSkewMsMin) * clockSkewMsMin

@@ -241,7 +241,9 @@ async function decideReservation(
   // declined ends too, or the card would return to it.
   const currentBindings = all.filter(
     ({ value }) =>
-      value.mac === mac && contains(subnet, value.address) && (value.declinedMs === undefined || value.reserved === true),
+      value.mac === mac &&
+      contains(subnet, value.address) &&
+      (value.declinedMs === undefined || value.reserved === true),
   )
   const record: BindingRecord = {
     v: 1,
