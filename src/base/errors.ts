@@ -18,7 +18,7 @@ export const errorCodes = {
   /** The request needs a token. Send the header `Authorization: Bearer TOKEN`. */
   JGD_UNAUTHENTICATED: entry(401, 'send a token: `jangada docs access`'),
   /**
-   * The token or machine is known but is not allowed to do this, or an operator refused this machine. A token may lack
+   * The token or machine is known but is not allowed to do this. A token may lack
    * a scope or the permission `privileged`, or have limits.
    */
   JGD_FORBIDDEN: entry(403, 'use a token that allows more, or `jangada machine admit ID`'),

@@ -374,5 +374,4 @@ t.test('a shared MAC address maps to the admitted machine with the latest reques
   }
   t.same(ownersAfter('approved'), ['later'])
   t.same(ownersAfter('pending'), ['one'])
-  t.same(ownersAfter('refused'), ['one'])
 })

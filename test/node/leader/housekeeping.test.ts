@@ -194,7 +194,7 @@ async function setUpWaitingMachines(t: Test) {
 
 t.test('the oldest requests are deleted when too many machines wait for admission', async (t) => {
   const { store, runRoundAt, ask, has } = await setUpWaitingMachines(t)
-  const decided = [ask(1, 'approved'), ask(2, 'refused'), ask(3, 'joined')]
+  const decided = [ask(1, 'approved'), ask(3, 'joined')]
   // The later requests have the lower ids.
   const flood = Array.from({ length: 1024 + 600 }, (_, at) => ask(5000 - at))
   await runRoundAt(0)
