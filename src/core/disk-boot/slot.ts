@@ -50,12 +50,6 @@ fi
 
 const imageIdArgument = /(?:^| )jangada\.image=\w+/
 
-/** Whether a slot matches `version`, apart from the binary. `config` is the text of the slot's `slot.cfg`. */
-export function hasSameImage(config: string, version: SlotVersion): boolean {
-  const binary = /jangada\.binary_sha256=(\w+)/.exec(config)?.[1]
-  return binary !== undefined && config === slotConfig({ ...version, binary })
-}
-
 const plainArguments = (text: string): string[] =>
   text.split(/\s+/).filter((word) => isPlainArgument(word) && !/^(initrd=|BOOT_IMAGE=)/.test(word))
 

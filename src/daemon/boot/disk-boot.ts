@@ -75,6 +75,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
     ...options,
     slots,
     runningImage,
+    bootedBinary: await kernelArgument('binary_sha256'),
     isFromDisk: runningSlot !== undefined,
     kernelArguments: reusedKernelArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),

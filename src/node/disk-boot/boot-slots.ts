@@ -1,6 +1,6 @@
 /**
  * The two boot slots (A/B copies of the operating system) on a machine's own disk. The machine boots from one of them
- * when no boot node answers. `slot-updates.ts` chooses the version to store. The last version that has run stays in the
+ * when no boot node answers. `slot-updates.ts` chooses the version to store. The last version that has booted stays in the
  * other slot.
  *
  * Invariant: a slot that is listed in `grubenv` is complete, durable, and does not change. A slot is first removed from
@@ -18,7 +18,6 @@ import {
 } from '../../core/disk-boot/boot-state.ts'
 import {
   archiveFraming,
-  hasSameImage,
   slotConfig,
   slotFiles,
   type SlotVersion,
@@ -71,10 +70,7 @@ export class BootSlots {
     const state = parseBootState(await disk.readFile(stateFile))
     if (state === undefined || runningSlot === undefined) return state
     const isComplete = runningSlot === state.slot || runningSlot === state.other
-    // GRUB increments `tries` at each boot, and the node resets it. Treat the running slot as confirmed (known good)
-    // only before that reset, because a new binary may confirm its own slot later in the same boot.
-    const isNewBoot = state.tries > 0 || state.confirmed === undefined
-    return isComplete && isNewBoot ? { ...state, confirmed: runningSlot } : state
+    return isComplete ? { ...state, confirmed: runningSlot } : state
   }
 
   /**
@@ -98,23 +94,21 @@ export class BootSlots {
    * overwrites the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
    * `DiskError`, or the errors of `open`; the machine then boots the version in the confirmed slot.
    *
-   * `isRunning` says that the machine runs the root image and the binary of `version`. The slot of `version` then
-   * becomes the confirmed (known good) slot, unless the machine has booted a different kernel or initramfs.
-   * A slot that GRUB has abandoned after failed boots is reactivated only with `mayRetrySlot`: a binary may work after
-   * an upgrade, and still fail at boot.
+   * `hasBooted` says that the machine has booted `version` over the network, which confirms its slot. Only a boot
+   * confirms a slot, because a binary may work after an upgrade, and still fail at boot. A slot that GRUB has abandoned
+   * after failed boots is reactivated only with `mayRetrySlot`.
    */
   async store(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
-    { mayRetrySlot = true, isRunning = false } = {},
+    { mayRetrySlot = true, hasBooted = false } = {},
   ): Promise<StoreOutcome> {
     const state = await this.state()
     if (state === undefined) {
-      await this.#createFirstSlot(version, open, isRunning)
+      await this.#createFirstSlot(version, open, hasBooted)
       return 'written'
     }
     if (!this.#isFlushedForGrub) await this.#flushForGrub()
-    const confirms = isRunning && (await this.#hasBootedImageOf(version, state))
     const activate = (slot: SlotName): Promise<void> =>
       this.#replaceState({
         ...state,
@@ -122,10 +116,10 @@ export class BootSlots {
         other: otherSlot(slot),
         chosen: slot,
         tries: 0,
-        ...(confirms && { confirmed: slot }),
+        ...(hasBooted && { confirmed: slot }),
       })
     if (await this.#contains(state.slot, version)) {
-      if (confirms) await this.#replaceState({ ...state, confirmed: state.slot, tries: 0 })
+      if (hasBooted) await this.#replaceState({ ...state, confirmed: state.slot, tries: 0 })
       return 'present'
     }
     if (state.other !== undefined && (await this.#contains(state.other, version))) {
@@ -148,13 +142,13 @@ export class BootSlots {
   async #createFirstSlot(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
-    isRunning: boolean,
+    hasBooted: boolean,
   ): Promise<void> {
     const { disk, grubConfig } = this.#options
     const state: BootState = {
       slot: 'a',
       other: undefined,
-      ...(isRunning && { confirmed: 'a' }),
+      ...(hasBooted && { confirmed: 'a' }),
       tries: 0,
       machineArguments: [],
     }
@@ -179,15 +173,6 @@ export class BootSlots {
 
   async #contains(slot: SlotName, version: SlotVersion): Promise<boolean> {
     return (await this.#readConfig(slot)) === slotConfig(version)
-  }
-
-  /**
-   * Whether the machine has booted the kernel and initramfs of `version`. After a boot from disk, the confirmed slot
-   * has the running kernel, so `version` is compared with that slot.
-   */
-  async #hasBootedImageOf(version: SlotVersion, { confirmed }: BootState): Promise<boolean> {
-    if (this.#options.runningSlot === undefined) return true
-    return confirmed !== undefined && hasSameImage(await this.#readConfig(confirmed), version)
   }
 
   /** Empty if the slot has no `slot.cfg`. */

@@ -1,10 +1,6 @@
 /**
- * Chooses the system image that a machine boots from its disk, and stores it in an A/B boot slot:
- * - After a boot over the network: the running image.
- * - After a boot from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
- *   always tries the disk first would never get another image.
- * - Before a reboot for an upgrade: the new image. This choice holds only while a boot node would give the machine the
- *   same image.
+ * A machine has one wanted version: the image that a boot node would give it, with the binary that it runs. One boot
+ * slot gets that version, and the other keeps the last version that has booted.
  */
 import { serialQueue } from '../../base/concurrency/serial-queue.ts'
 import { assertPresent } from '../../base/assert.ts'
@@ -27,6 +23,8 @@ export interface SlotUpdatesOptions {
   readonly slots: Pick<BootSlots, 'store' | 'markBootSuccessful'>
   readonly images: () => SlotImages
   readonly runningImage: ImageIdentity
+  /** The digest of the binary with which the machine has booted. An upgrade may have replaced it since. */
+  readonly bootedBinary: string | undefined
   readonly isFromDisk: boolean
   /** The result of `reusedKernelArguments`. */
   readonly kernelArguments: readonly string[]
@@ -46,8 +44,6 @@ export class SlotUpdates {
   readonly #options: SlotUpdatesOptions
   /** The image that this process has last given to `BootSlots.store`. */
   #stored: ImageIdentity | undefined
-  /** The image that `prepare` has stored for an upgrade. */
-  #prepared: ImageIdentity | undefined
   /** Serializes the changes of the slots. */
   readonly #change = serialQueue()
 
@@ -69,11 +65,8 @@ export class SlotUpdates {
   prepare(image: ImageIdentity): Promise<boolean> {
     return this.#change(async () => {
       try {
-        // Fill a slot first, so that GRUB can fall back to it if the new image does not boot.
-        if (this.#stored === undefined) await this.#update()
-        const isStored = await this.#store(image, { mayRetrySlot: true })
-        if (isStored) this.#prepared = image
-        return isStored
+        await this.#storeFallback()
+        return await this.#store(image, { isUpgrade: true })
       } catch (error) {
         if (isJangadaError(error, 'JGD_ASSET_MISSING')) return false
         throw error
@@ -82,20 +75,19 @@ export class SlotUpdates {
   }
 
   async #update(): Promise<void> {
-    const { images, runningImage, isFromDisk } = this.#options
-    const next = isFromDisk || this.#prepared !== undefined ? await images().nextImage() : undefined
-    // Drop the prepared image if the upgrade was rolled back, or has continued without this machine.
-    if (next === undefined || !matchesImage(this.#prepared, next)) this.#prepared = undefined
-    const wanted = isFromDisk ? next : (this.#prepared ?? runningImage)
-    if (wanted === undefined || matchesImage(this.#stored, wanted)) return
-    await this.#store(wanted, { mayRetrySlot: !isFromDisk })
+    await this.#storeFallback()
+    const wanted = await this.#options.images().nextImage()
+    if (wanted !== undefined && !matchesImage(this.#stored, wanted)) await this.#store(wanted)
+  }
+
+  /** After a boot over the network, the running image comes first, if the cluster still offers it. */
+  async #storeFallback(): Promise<void> {
+    const { runningImage, isFromDisk } = this.#options
+    if (!isFromDisk && this.#stored === undefined) await this.#store(runningImage)
   }
 
   /** Resolves to false while this machine does not have the image, or while the node's binary is on trial. */
-  async #store(
-    wanted: ImageIdentity,
-    { mayRetrySlot }: { readonly mayRetrySlot: boolean },
-  ): Promise<boolean> {
+  async #store(wanted: ImageIdentity, { isUpgrade = false } = {}): Promise<boolean> {
     const { slots, images, kernelArguments, clock, log, signal } = this.#options
     const image = await images().find(wanted)
     if (image === undefined) return false
@@ -119,9 +111,12 @@ export class SlotUpdates {
       // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: new Throttle(clock).read(stream.chunks, signal) }
     }
-    const { runningImage } = this.#options
-    const isRunning = matchesImage(wanted, runningImage)
-    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
+    const { runningImage, bootedBinary, isFromDisk } = this.#options
+    const hasNewBinary = binary.sha256 !== bootedBinary
+    const hasBooted = !isFromDisk && !hasNewBinary && matchesImage(wanted, runningImage)
+    // A fallback ends each of these reasons, so the machine cannot alternate between its slots.
+    const mayRetrySlot = isUpgrade || hasNewBinary || hasBooted
+    const outcome = await slots.store(version, open, { mayRetrySlot, hasBooted })
     await this.#markBootSuccessful()
     this.#stored = wanted
     this.#options.onStored()

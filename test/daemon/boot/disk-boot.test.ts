@@ -34,6 +34,7 @@ function makeMachine(t: Test) {
       find: async () => ({ manifest, open: () => Promise.reject(new Error('no file is read')) }),
     }),
     runningImage: imageIdentityOf(manifest)!,
+    bootedBinary: binary.sha256,
     isFromDisk: false,
     kernelArguments: [],
     machineArguments: () => [],

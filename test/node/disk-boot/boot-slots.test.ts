@@ -182,8 +182,8 @@ for (const [situation, kept] of [
         const when = `seed ${seed}, call ${lastCall}`
         const disk = new SimulatedDisk(new SeededRandom(seed * 1000 + lastCall))
         const before = bootSlots(disk.mount())
-        await before.store(first, open, { isRunning: true })
-        await before.store(second, open, { isRunning: kept === second })
+        await before.store(first, open, { hasBooted: true })
+        await before.store(second, open, { hasBooted: kept === second })
         const failing = failingDisk(disk, lastCall)
         const stored = bootSlots(failing.disk).store(third, open)
         const isComplete = await Promise.race([
@@ -237,7 +237,7 @@ t.test('GRUB never starts a slot that is being written', async (t) => {
     unflushedSlots.clear()
   })
   for (const version of [second, third, first]) {
-    await slots.store(version, open, { isRunning: version === second })
+    await slots.store(version, open, { hasBooted: version === second })
   }
   check('at the end')
 })

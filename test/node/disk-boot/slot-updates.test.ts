@@ -80,6 +80,7 @@ function makeMachine() {
         find: async (image) => cluster.images.find((each) => matchesImage(identityOf(each), image)),
       }),
       runningImage,
+      bootedBinary: nodeBinary(utf8(binaryIn(runningSlot) ?? 'binary')).sha256,
       isFromDisk: runningSlot !== undefined,
       kernelArguments: ['console=ttyS0'],
       machineArguments: () => [],
@@ -151,7 +152,7 @@ for (const isFromDisk of [false, true]) {
     t.same(readSlots(), [old, next])
     cluster.nextImage = next
     await updates.update()
-    t.same(readSlots(), isFromDisk ? [next, old] : [old, next])
+    t.same(readSlots(), [next, old])
   })
 
   t.test(`after ${start}, a second new image replaces the first, which never ran`, async (t) => {
@@ -254,16 +255,26 @@ t.test('a slot has the kernel arguments of its own image', async (t) => {
   t.match(readActiveConfig(), `vmlinuz panic=30 jangada.image=${imageId} console=ttyS0 `)
 })
 
-t.test('a binary that was upgraded without a reboot becomes the fallback', async (t) => {
-  for (const upgrades of [['v2'], ['v2', 'v3']]) {
+t.test('a binary becomes the fallback only when the machine has booted it', async (t) => {
+  for (const slot of ['a', undefined] as const) {
     const machine = await startMachine({ isFromDisk: true })
-    for (const binary of upgrades) await machine.startNode(old, 'a', binary).update()
-    const running = upgrades.at(-1)
+    for (const binary of ['v2', 'v3']) await machine.startNode(old, slot, binary).update()
     machine.cluster.nextImage = next
-    await machine.startNode(old, 'a', running).prepare(next)
+    await machine.startNode(old, slot, 'v3').prepare(next)
     t.same(machine.readSlots(), [next, old])
-    t.same(machine.readBinaries(), [running, running])
+    t.same(machine.readBinaries(), ['v3', 'binary'])
+    await machine.startFromDisk().prepare(third)
+    t.same(machine.readBinaries(), ['v3', 'v3'])
   }
+})
+
+t.test('a machine whose profile changes before its first slot stores the new image', async (t) => {
+  const { cluster, updates, offer, readSlots } = await startMachine({ isFromDisk: false })
+  cluster.images = []
+  const wanted = offer(imageWith('of another profile'))
+  await updates.update()
+  t.ok(cluster.hasBootSlot)
+  t.same(readSlots(), [wanted, undefined])
 })
 
 t.test('a new binary is written to a boot slot only after its trial period', async (t) => {
@@ -277,16 +288,13 @@ t.test('a new binary is written to a boot slot only after its trial period', asy
   t.same(readBinaries(), ['v2', 'binary'])
 })
 
-t.test(
-  'repeating an upgrade to a binary that failed at boot leaves the working slot active',
-  async (t) => {
-    const machine = await startMachine({ isFromDisk: true })
-    await machine.startNode(old, 'a', 'v2').update()
-    machine.fallBack()
-    await machine.startFromDisk().update()
-    t.same(machine.readBinaries(), ['binary', 'v2'])
-    await machine.startNode(old, 'a', 'v2').update()
-    t.same(machine.readBinaries(), ['binary', 'v2'])
-    t.equal(machine.warnings.length, 1)
-  },
-)
+t.test('repeating an upgrade to a binary that failed at boot tries its slot again', async (t) => {
+  const machine = await startMachine({ isFromDisk: true })
+  await machine.startNode(old, 'a', 'v2').update()
+  machine.fallBack()
+  await machine.startFromDisk().update()
+  t.same(machine.readBinaries(), ['binary', 'v2'])
+  await machine.startNode(old, 'a', 'v2').update()
+  t.same(machine.readBinaries(), ['v2', 'binary'])
+  t.same(machine.warnings, [])
+})
