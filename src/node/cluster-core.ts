@@ -328,6 +328,7 @@ export class ClusterCore {
       ...(options.memberSizes === undefined ? {} : { sizes: options.memberSizes }),
       connections: this.connections,
       gate: this.#gate,
+      featureLevel: options.featureLevel,
       leaderLeases: () => this.#leaderControllers?.leases,
       knownMembers: () => this.#knownMembers(),
       onLeadership: (store, leadership) => this.#onLeadershipChange(store, leadership),

@@ -61,6 +61,8 @@ export interface LocalReplicaOptions {
   readonly log: Log
   /** Sizes for the member and its log. The defaults are those of `Member` and `Wal`. */
   readonly sizes?: MemberSizes
+  /** The highest feature level that this binary supports. Only tests of mixed versions set it. */
+  readonly featureLevel?: number | undefined
   readonly connections: PeerConnections
   /** The last known list of members, for use until the log is read. */
   readonly knownMembers: () => readonly KnownMember[]
@@ -307,6 +309,7 @@ export class LocalReplica {
       id,
       restored: opened.restored,
       store,
+      featureLevel: this.#options.featureLevel,
       log: memberLog,
       clock,
       entropy,

@@ -50,6 +50,8 @@ import { MessageDelays } from './message-delays.ts'
 import { lowestNeededIndex, Snapshots } from './snapshots.ts'
 import { WatchHub } from './watch-hub.ts'
 import { LeadershipLosses } from '../../../core/conditions/frequent-elections.ts'
+import { binaryFeatureLevel } from '../../../core/records/features.ts'
+import { clusterLevel } from '../store/feature-gate.ts'
 
 /**
  * If more time than this has passed since the last tick, the event loop may have been blocked. The member
@@ -135,6 +137,7 @@ export class Member {
 
   /** Starts the ticks, and carries out the effects that are pending from the restored state. */
   start(): void {
+    if (this.#stopIfTooOld()) return
     this.#carryOutEffects()
     this.#scheduleTick()
   }
@@ -459,6 +462,7 @@ export class Member {
         const store = await restore()
         if (this.#stopped) return
         this.#store = store
+        if (this.#stopIfTooOld()) return
         this.#proposals.onSnapshotRestored(store.appliedIndex)
         this.#hub.restart()
       }
@@ -497,7 +501,18 @@ export class Member {
     this.#step({ kind: 'snapshotSent', to: message.to, ok })
   }
 
+  /** A binary below the cluster's feature level would misread records, so it must not serve them, vote or lead. */
+  #stopIfTooOld(): boolean {
+    const { featureLevel = binaryFeatureLevel } = this.#options
+    const needed = clusterLevel(this.#store)
+    if (needed <= featureLevel) return false
+    const reason = `the cluster uses feature level ${needed}, and this binary knows only level ${featureLevel}: upgrade this machine`
+    this.#fail(reason, 'state')
+    return true
+  }
+
   #handleApplied(upto: Index, bytes: number): void {
+    if (this.#stopIfTooOld()) return
     this.#step({ kind: 'applied', upto })
     this.#reads.onApplied()
     this.#snapshots.writeIfDue(bytes)

@@ -23,6 +23,8 @@ export interface MemberOptions extends SnapshotDependencies {
   readonly restored: RestoredState
   /** Restored from `restored.snapshot`. */
   readonly store: Store
+  /** The highest feature level that this binary supports. Only tests of mixed versions set it. */
+  readonly featureLevel?: number | undefined
   readonly log: MemberLog
   readonly clock: Clock
   readonly entropy: Entropy

@@ -21,7 +21,7 @@ export function requireLevelOf(
   if (needed > firstFeatureLevel) requireFeatureLevel('the command', needed, clusterLevel(store))
 }
 
-function clusterLevel(store: Pick<Store, 'get'>): number {
+export function clusterLevel(store: Pick<Store, 'get'>): number {
   const item = store.get(clusterSettings.key('cluster'))
   const settings = item === undefined ? undefined : clusterSettings.read(item)?.value
   return settings?.featureLevel ?? firstFeatureLevel

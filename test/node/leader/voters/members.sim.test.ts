@@ -292,6 +292,15 @@ t.test('a machine below the feature level of the cluster does not become a membe
   t.equal(settingsOf(cluster)?.featureLevel, 2, 'the level never falls')
   await restartWith(2)
   t.ok(await cluster.runUntil(isVoter, timeoutMs), 'it votes after its upgrade')
+
+  const memberStore = () => worker.process?.core?.memberStore
+  const id = memberStore()?.member.id
+  await restartWith(1)
+  await cluster.runFor(1000)
+  t.ok(memberStore() === undefined, 'a member stops after a downgrade')
+  t.equal(await writeThrough(cluster, worker, putKey('as', 'worker')), undefined)
+  await restartWith(2)
+  t.equal(memberStore()?.member.id, id, 'and keeps its log for the next upgrade')
 })
 
 /** Makes the machine ignore leadership transfers (`timeoutNow`) until the returned function is called. */
