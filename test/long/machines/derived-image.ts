@@ -34,6 +34,10 @@ export const deriveBootFiles = (image: string, output: string): Promise<ImageMan
     await runCommand('sh', ['-ec', script, 'append', pathOf('initrd.img')], options)
   })
 
+/** Keeps all files. The kernel finds no program to start, panics, and reboots. */
+export const deriveBrokenImage = (image: string, output: string): Promise<ImageManifest> =>
+  derive(image, output, ['rdinit=/missing', 'panic=1'], async () => undefined)
+
 async function derive(
   image: string,
   output: string,
