@@ -67,6 +67,20 @@ export function describeUpgrade(
   }
 }
 
+export function describeEarlierUpgrade({
+  image,
+  to,
+  state,
+  reason,
+  waiting,
+}: Upgrade & { readonly waiting: readonly string[] }): readonly string[] {
+  const subject = `the earlier upgrade of the ${image === undefined ? 'binary' : `image ${image}`} to ${to.version}`
+  const lines = waiting.length === 0 ? [] : [`${subject} has not reached ${listNames(waiting)}`]
+  if (state === 'done') return reason === '' ? lines : [...lines, `it ${reason}`]
+  const stop = state === 'failed' ? `has failed: ${reason}` : 'is paused'
+  return [...lines, `${subject} ${stop}`, 'next: jangada cluster upgrade resume']
+}
+
 function describeRollbackWindow(
   { from, to, backUntilMs = 0 }: Upgrade,
   nowMs: number,

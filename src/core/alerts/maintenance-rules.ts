@@ -9,8 +9,8 @@ export const maintenanceStopped: AlertRule = {
   plural: 'reboots and upgrades have stopped',
   command: 'jangada status',
   *problems({ maintenance }) {
-    for (const { kind, state, reason, commands } of maintenance) {
-      if (state !== 'failed') continue
+    const failed = maintenance.filter(({ state }) => state === 'failed')
+    for (const [kind, { reason, commands }] of new Map(failed.map((each) => [each.kind, each]))) {
       yield {
         subject: kind,
         summary: `the rolling ${kind} has stopped`,

@@ -27,7 +27,7 @@ interface ScheduleFacts extends Pick<ScheduleStatusRecord, 'jobs' | 'lastRun' | 
   readonly name: string
 }
 
-/** The last rolling reboot, or the last upgrade. */
+/** The last rolling reboot, or an upgrade. */
 interface MaintenanceFacts extends Pick<UpgradeRecord, 'state' | 'reason' | 'machine'> {
   readonly kind: string
   readonly commands: string

@@ -14,9 +14,10 @@ export interface PowerFacts {
   readonly isMember: boolean
   /** The name of a running job that needs this machine: without it, fewer than two machines could store results. */
   readonly job?: string | undefined
-  readonly upgrade: Pick<UpgradeRecord, 'state' | 'absent' | 'missedBinary'> | undefined
-  /** The machine has the binary of `upgrade`. */
-  readonly isUpgraded: boolean
+  /** `isUpgraded`: the machine has the binary of that upgrade. */
+  readonly upgrades: readonly (Pick<UpgradeRecord, 'state' | 'absent'> & {
+    readonly isUpgraded: boolean
+  })[]
   /** After a boot, the machine would wait until an operator admits it. */
   readonly needsApproval: boolean
   /**
@@ -53,7 +54,7 @@ export interface Reason {
 
 /** Why the cluster needs the machine. An operator cannot override these reasons. */
 export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
-  const { machine, isMember, job, upgrade, isUpgraded } = facts
+  const { machine, isMember, job, upgrades } = facts
   if (isMember) {
     const hint = `run "jangada cluster member demote ${shellSafeMachineName(machine)}" first`
     return { text: 'it runs a member of the Raft group', hint }
@@ -63,11 +64,12 @@ export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
     return { text: `the job ${job} needs it for the second copy of its results`, hint }
   }
   // A completed upgrade continues for the machines that were absent, as soon as they are back.
-  const wasAbsent = upgrade?.absent.includes(machine.id) === true && !isUpgraded
-  const hasMissedBinary = upgrade?.missedBinary?.absent.includes(machine.id) === true
-  const isCatchingUp =
-    upgrade?.state === 'done' && machine.status === 'ready' && (wasAbsent || hasMissedBinary)
-  if (upgrade?.state !== 'running' && !isCatchingUp) return undefined
+  const hasMissedUpgrade = upgrades.some(
+    ({ state, absent, isUpgraded }) =>
+      state === 'done' && absent.includes(machine.id) && !isUpgraded,
+  )
+  const isCatchingUp = machine.status === 'ready' && hasMissedUpgrade
+  if (!isCatchingUp && upgrades.every(({ state }) => state !== 'running')) return undefined
   return {
     text: 'an upgrade is running',
     hint: 'wait until it ends: jangada cluster upgrade status',

@@ -218,7 +218,6 @@ const eventKinds = {
   'upgrade.changed': 'public',
   'upgrade.done': 'public',
   'upgrade.failed': () => 'an upgrade has stopped',
-  'upgrade.incomplete': 'public',
   'upgrade.reboot': 'public',
   'upgrade.waiting': () => 'an upgrade cannot continue yet',
 

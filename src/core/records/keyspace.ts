@@ -233,7 +233,7 @@ export const storedBinaries = defineRecords<typeof storedBinariesSchema, [name: 
   'binaries',
   storedBinariesSchema,
 )
-export const upgrades = defineRecords<typeof upgradeSchema, [name: 'current']>(
+export const upgrades = defineRecords<typeof upgradeSchema, [name: string]>(
   'upgrade',
   upgradeSchema,
 )

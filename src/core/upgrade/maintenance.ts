@@ -7,13 +7,13 @@ import { describeNextCommands } from './requests.ts'
 
 export interface Maintenance {
   readonly reboot?: RebootRecord | undefined
-  readonly upgrade?: UpgradeRecord | undefined
+  readonly upgrades?: readonly UpgradeRecord[]
 }
 
 /** Each record, with the commands that continue or end its work. */
-export function* operationsOf({ reboot, upgrade }: Maintenance) {
+export function* operationsOf({ reboot, upgrades = [] }: Maintenance) {
   if (reboot !== undefined) yield { ...reboot, kind: 'reboot', commands: resumeOrCancel }
-  if (upgrade !== undefined)
+  for (const upgrade of upgrades)
     yield { ...upgrade, kind: 'upgrade', commands: describeNextCommands(upgrade) }
 }
 
@@ -23,9 +23,9 @@ export function* operationsOf({ reboot, upgrade }: Maintenance) {
  */
 export function plannedAbsence(
   { id, bootId, drain }: Pick<MachineRecord, 'id' | 'bootId' | 'drain'>,
-  { reboot, upgrade }: Maintenance,
+  { reboot, upgrades = [] }: Maintenance,
 ): 'rebooting' | 'drained' | undefined {
-  for (const record of [reboot, upgrade]) {
+  for (const record of [reboot, ...upgrades]) {
     if (record?.machine !== id || record.state === 'failed' || record.state === 'paused') continue
     if (record.turn?.stage === 'reboot' && record.turn.bootId === bootId) return 'rebooting'
   }

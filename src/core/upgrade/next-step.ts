@@ -18,6 +18,8 @@ export interface UpgradeMachine {
   readonly role: 'leader' | 'voter' | 'standby' | 'worker'
   /** The machine's Raft member is lagging, or does not respond to the leader. */
   readonly isBehind: boolean
+  /** Its member has stopped, because its binary is below the cluster's feature level. Only an upgrade helps. */
+  readonly isTooOld?: boolean
   /** The container engine answers the agent. */
   readonly isEngineReachable: boolean
   /** The machine runs the release of the upgrade. */
@@ -62,25 +64,21 @@ const upgradeRoleOrder = ['voter', 'leader', 'standby', 'worker'] as const
 const rollbackRoleOrder = ['worker', 'standby', 'voter', 'leader'] as const
 
 /** The order in which the machines restart their nodes. */
-export function sortForUpgrade<T extends Pick<UpgradeMachine, 'name' | 'role'>>(
+export function sortForUpgrade<T extends Pick<UpgradeMachine, 'name' | 'role' | 'isTooOld'>>(
   machines: readonly T[],
   { isBack = false }: { readonly isBack?: boolean },
 ): readonly T[] {
   const order: readonly UpgradeMachine['role'][] = isBack ? rollbackRoleOrder : upgradeRoleOrder
   return machines.toSorted(
     (a, b) =>
+      Number(b.isTooOld === true) - Number(a.isTooOld === true) ||
       order.indexOf(a.role) - order.indexOf(b.role) ||
       a.name.localeCompare(b.name, 'en', { numeric: true }),
   )
 }
 
-/** `machines`: all machines that have not left the cluster. */
-export function nextUpgradeStep(
-  upgrade: Progress,
-  machines: readonly UpgradeMachine[],
-): UpgradeStep {
-  if (upgrade.state !== 'running' && upgrade.state !== 'done') return { kind: 'none' }
-  const waiting = machines.filter(
+const waitingMachines = (upgrade: Progress, machines: readonly UpgradeMachine[]) =>
+  machines.filter(
     (machine) =>
       !machine.isUpgraded &&
       machine.isSkipped !== true &&
@@ -89,15 +87,29 @@ export function nextUpgradeStep(
       // other machines run.
       (upgrade.state === 'running' || upgrade.absent.includes(machine.id)),
   )
+
+/** The machine whose turn has begun, if the upgrade still waits for it. */
+export const machineInTurn = (
+  upgrade: Progress,
+  machines: readonly UpgradeMachine[],
+): UpgradeMachine | undefined =>
+  waitingMachines(upgrade, machines).find(({ id }) => id === upgrade.machine)
+
+/** `machines`: all machines that have not left the cluster. */
+export function nextUpgradeStep(
+  upgrade: Progress,
+  machines: readonly UpgradeMachine[],
+): UpgradeStep {
+  if (upgrade.state !== 'running' && upgrade.state !== 'done') return { kind: 'none' }
   // The machine whose turn it is may be restarting its node, so its health is not checked.
-  const current = waiting.find(({ id }) => id === upgrade.machine)
+  const current = machineInTurn(upgrade, machines)
   if (current !== undefined) {
     // A machine keeps its turn when the target release changes, so it may restart again long after the turn began. The
     // other machines are therefore checked again here. An image upgrade (`turn` is set) does this check itself.
     const why = upgrade.turn ? undefined : findRebootObstacle(upgrade, current, machines)
     return why === undefined ? { kind: 'upgrade', machine: current } : { kind: 'wait', why }
   }
-  const [next] = sortForUpgrade(waiting, upgrade)
+  const [next] = sortForUpgrade(waitingMachines(upgrade, machines), upgrade)
   if (next === undefined && upgrade.state === 'done') return { kind: 'none' }
   const why =
     describeUnhealthyMachine(upgrade, machines) ?? (next && findQuorumRisk(next, machines))
@@ -131,9 +143,9 @@ function describeUnhealthyMachine(
   machines: readonly UpgradeMachine[],
 ): string | undefined {
   const present = machines.filter((machine) => !isAbsent(upgrade, machine))
-  for (const { name, status, isBehind, isUpgraded, isEngineReachable } of present) {
+  for (const { name, status, isBehind, isTooOld, isUpgraded, isEngineReachable } of present) {
     if (status !== 'ready') return `${name} is ${status}`
-    if (isBehind) return `${name} does not have all writes yet`
+    if (isBehind && !isTooOld) return `${name} does not have all writes yet`
     // The engine is checked only on upgraded machines. The upgrade cannot have broken the engine of any other machine.
     if (isUpgraded && !isEngineReachable) return `the container engine of ${name} does not answer`
   }
@@ -150,7 +162,9 @@ function findQuorumRisk(
 ): string | undefined {
   const voters = machines.filter(({ role }) => role === 'voter' || role === 'leader')
   if (!voters.includes(next) || voters.length === 1) return undefined
-  const remaining = voters.filter((voter) => voter.status === 'ready' && voter !== next)
+  const remaining = voters.filter(
+    (voter) => voter.status === 'ready' && !voter.isTooOld && voter !== next,
+  )
   if (remaining.length > voters.length / 2) return undefined
   return `without ${next.name}, the cluster would have no majority of its voters`
 }

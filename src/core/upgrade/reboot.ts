@@ -27,19 +27,20 @@ export function requireNoReboot(reboot: RebootRecord | undefined): void {
 
 export interface RebootSituation {
   readonly reboot: RebootRecord | undefined
-  readonly upgrade: UpgradeRecord | undefined
+  readonly upgrades: readonly UpgradeRecord[]
   /** The machines that are lost now. */
   readonly lost: readonly string[]
 }
 
 /** Throws JGD_CONFLICT. */
 export function startReboot(
-  { reboot, upgrade, lost }: RebootSituation,
+  { reboot, upgrades, lost }: RebootSituation,
   machines: readonly string[],
   startedMs: number,
 ): RebootRecord {
   requireNoReboot(reboot)
-  if (upgrade !== undefined && isUnderWay(upgrade, lost)) {
+  const upgrade = upgrades.find((each) => isUnderWay(each, lost))
+  if (upgrade !== undefined) {
     const message = `the upgrade to ${describeTarget(upgrade)} is not complete`
     throw new JangadaError('JGD_CONFLICT', message, { hint: 'jangada cluster upgrade status' })
   }

@@ -2,7 +2,6 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { isSameRelease } from './image-versions.ts'
-import { inheritMissedBinary } from './missed-binary.ts'
 
 export interface UpgradeConditions {
   /** The feature level of the cluster. */
@@ -39,11 +38,9 @@ export function startUpgrade(
   const from = earlier === undefined || current?.state === 'done' ? running : earlier
   const attempt = (current?.attempt ?? 0) + 1
   const { backUntilMs = 0 } = current ?? {}
-  const missedBinary = image === undefined ? undefined : current && inheritMissedBinary(current)
   return {
     v: 1,
     ...(image !== undefined && { image, backUntilMs }),
-    ...(missedBinary !== undefined && { missedBinary }),
     to,
     from,
     state: 'running',
@@ -84,10 +81,10 @@ export function requireMayStart(
 
 /**
  * The commands to suggest for a stopped upgrade. For a stopped rollback, `back` is omitted, because it would install
- * the rejected release again.
+ * the rejected release again. It is also omitted for an earlier upgrade, because it undoes only the last one.
  */
-export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
-  isBack === true
+export const describeNextCommands = ({ isBack, isEarlier }: UpgradeRecord): string =>
+  isBack === true || isEarlier === true
     ? '"jangada cluster upgrade resume"'
     : '"jangada cluster upgrade resume", or return to the earlier release with "jangada cluster upgrade back"'
 
@@ -95,12 +92,13 @@ export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
 export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'>): string =>
   image === undefined ? `release ${to.version}` : `image ${image} ${to.version}`
 
+/** A completed image upgrade still has a `turn` while it upgrades an absent machine that has come back. */
+export const mayPause = ({ state, turn }: UpgradeRecord): boolean =>
+  state === 'done' ? turn !== undefined : state !== 'failed'
+
 export function pauseUpgrade(current: UpgradeRecord | undefined): UpgradeRecord {
   const upgrade = requireUpgrade(current)
-  if (upgrade.state === 'paused') return upgrade
-  // A completed image upgrade still has a `turn` while it upgrades an absent machine that has come back.
-  const isLateTurn = upgrade.state === 'done' && upgrade.turn !== undefined
-  if (upgrade.state === 'running' || isLateTurn) return { ...upgrade, state: 'paused', reason: '' }
+  if (mayPause(upgrade)) return { ...upgrade, state: 'paused', reason: '' }
   throw new JangadaError(
     'JGD_CONFLICT',
     `no upgrade is in progress: the last one ${describeEnd(upgrade)}`,
@@ -120,14 +118,16 @@ export function resumeUpgrade(
   const repeatsTurn = upgrade.state === 'failed' && Boolean(upgrade.turn)
   const turn = repeatsTurn ? { turn: { stage: 'drain' } as const } : {}
   const absent = lost.filter((id) => id !== findReboot(upgrade)?.machine)
-  return { ...upgrade, ...turn, state: 'running', reason: '', attempt, absent }
+  const resumed = { ...upgrade, ...turn, reason: '', attempt }
+  if (upgrade.isEarlier !== true) return { ...resumed, state: 'running', absent }
+  return { ...resumed, state: 'done', absent: [...new Set([...upgrade.absent, ...absent])] }
 }
 
 /**
  * The reboot for which the upgrade waits. Operator requests must not end this wait. Otherwise a second machine would go
  * down at the same time.
  */
-function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
+export function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
   if (state === 'failed' || machine === undefined || turn?.stage !== 'reboot') return undefined
   // A complete upgrade continues only for absent machines.
   return state === 'done' && !absent.includes(machine) ? undefined : { machine, turn }
@@ -137,17 +137,16 @@ function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
  * The machine that might be replacing its binary right now. It must remain the upgrade's current machine. Otherwise a
  * second node would restart at the same time.
  */
-function findReplacingMachine({ image, state, machine, absent, missedBinary }: UpgradeRecord) {
-  if (image !== undefined) return missedBinary?.machine
-  if (state === 'failed' || machine === undefined) return undefined
+export function findReplacingMachine({ image, state, machine, absent }: UpgradeRecord) {
+  if (image !== undefined || state === 'failed' || machine === undefined) return undefined
   return state === 'done' && !absent.includes(machine) ? undefined : machine
 }
 
 /** Whether the upgrade is not complete, or is catching up with a machine that was absent. */
 export function isUnderWay(upgrade: UpgradeRecord, absentNow: readonly string[]): boolean {
-  const { state, machine, absent, missedBinary } = upgrade
+  const { state, machine, absent } = upgrade
   if (state !== 'done' || findReboot(upgrade) !== undefined) return true
-  const late = missedBinary?.machine ?? absent.find((id) => id === machine)
+  const late = absent.find((id) => id === machine)
   return late !== undefined && !absentNow.includes(late)
 }
 
@@ -155,7 +154,7 @@ export function isUnderWay(upgrade: UpgradeRecord, absentNow: readonly string[])
  * The progress fields for an upgrade whose target changes. A machine that is restarting or rebooting keeps its turn.
  * `image`: the name of the system image that is the new target; undefined for a binary.
  */
-function progressForNewTarget(
+export function progressForNewTarget(
   current: UpgradeRecord | undefined,
   image: string | undefined,
   lost: readonly string[],

@@ -155,7 +155,7 @@ export interface ApiContext {
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: ProgramManager
-  /** Stores the binaries of a mixed cluster. Absent only in tests. */
+  /** Stores the files of an upgrade for the boot nodes. Absent only in tests. */
   readonly bootFiles?: BootFileStore
   /** The static files served to browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles

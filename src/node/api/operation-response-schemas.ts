@@ -281,21 +281,29 @@ const upgradeMachineSchema = namedSchema('UpgradeMachine', 'A machine in an upgr
   skipReason: Type.Optional(string('Why the reboot of this machine is left to an operator.')),
 })
 
+const upgradeFields = {
+  to: withDescription(releaseSchema, 'The release that all machines get.'),
+  from: withDescription(releaseSchema, 'The previous release.'),
+  ...fieldsOf(upgradeSchema, {
+    image: 'The name of the system image. Absent when the upgrade replaces the binary.',
+    isBack: 'The upgrade is a rollback. Reverting it installs `from` again.',
+    state: '`failed`: no more machines are upgraded until an operator resumes the upgrade.',
+    reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
+    startedMs: 'When the upgrade began. In Unix milliseconds.',
+    backUntilMs: 'The deadline for a rollback to `from`. In Unix milliseconds.',
+  }),
+}
+
 export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progress of an upgrade.', {
-  upgrade: nullable(
+  upgrade: nullable(Type.Object(upgradeFields), {
+    description: 'The last upgrade; null if there was none.',
+  }),
+  earlier: list(
     Type.Object({
-      to: withDescription(releaseSchema, 'The release that all machines get.'),
-      from: withDescription(releaseSchema, 'The previous release.'),
-      ...fieldsOf(upgradeSchema, {
-        image: 'The name of the system image. Absent when the upgrade replaces the binary.',
-        isBack: 'The upgrade is a rollback. Reverting it installs `from` again.',
-        state: '`failed`: no more machines are upgraded until an operator resumes the upgrade.',
-        reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
-        startedMs: 'When the upgrade began. In Unix milliseconds.',
-        backUntilMs: 'The deadline for a rollback to `from`. In Unix milliseconds.',
-      }),
+      ...upgradeFields,
+      waiting: strings('The names of the machines that lack the release.'),
     }),
-    { description: 'The last upgrade; null if there was none.' },
+    'Earlier upgrades that continue for machines that were lost or off.',
   ),
   machines: list(upgradeMachineSchema, 'In the order in which they are upgraded.'),
 })

@@ -60,7 +60,7 @@ export class Assets {
   readonly files: BlobFiles
   readonly #environment: AssetsEnvironment
   readonly #sharedChunks = new SharedChunks()
-  /** Invariant: true exactly while `importImage` runs. Two imports could exceed `imagesMax`, or fill the disk. */
+  /** Invariant: true exactly while an import runs. Two imports could exceed `imagesMax`, or fill the disk. */
   #isImporting = false
   /** Serializes the changes of the image records. */
   readonly #changeRecords = serialQueue()
@@ -98,6 +98,29 @@ export class Assets {
     sha256: string,
     options: ImportOptions = {},
   ): Promise<StoredImage> {
+    return this.#importAlone(sha256, async () => {
+      const manifest = await this.files.receiveAll((add) =>
+        this.#receive(archive, sha256, options, add),
+      )
+      const importedMs = this.#environment.wallMs()
+      const image: StoredImage = { sha256, manifest, isNew: true, importedMs }
+      await this.#changeRecords(() => this.#writeRecord(image))
+      return image
+    })
+  }
+
+  /** Like `importImage`, but stores only the files, and so replaces no image. */
+  importFiles(
+    archive: AsyncIterable<Uint8Array>,
+    sha256: string,
+    name: string,
+  ): Promise<ImageManifest> {
+    return this.#importAlone(sha256, () =>
+      this.files.receiveAll((add) => this.#receive(archive, sha256, { name }, add)),
+    )
+  }
+
+  async #importAlone<T>(sha256: string, work: () => Promise<T>): Promise<T> {
     if (!isSha256(sha256)) {
       throw new JangadaError('JGD_BAD_REQUEST', 'a SHA-256 must have 64 lower-case hex digits', {
         hint: 'use the checksum that the publisher of the image gives, not one that you compute from your copy',
@@ -110,13 +133,7 @@ export class Assets {
     }
     this.#isImporting = true
     try {
-      const manifest = await this.files.receiveAll((add) =>
-        this.#receive(archive, sha256, options, add),
-      )
-      const importedMs = this.#environment.wallMs()
-      const image: StoredImage = { sha256, manifest, isNew: true, importedMs }
-      await this.#changeRecords(() => this.#writeRecord(image))
-      return image
+      return await work()
     } finally {
       this.#isImporting = false
     }

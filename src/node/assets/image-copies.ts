@@ -8,7 +8,7 @@
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import type { ImageFile } from '../../base/machines/image-manifest.ts'
+import type { ImageFile, ImageManifest } from '../../base/machines/image-manifest.ts'
 import {
   hasFile,
   partitionUnusedFiles,
@@ -169,6 +169,22 @@ export class ImageCopies {
     await this.#options.assets.files.receive(chunks, file)
     this.#follow()
     this.#syncTask.request()
+  }
+
+  /** Like `storeFile`, for the files of an image. The caller writes its record. Rejects like `Assets.importImage`. */
+  async storeImageFiles(
+    archive: AsyncIterable<Uint8Array>,
+    sha256: string,
+    name: string,
+  ): Promise<ImageManifest> {
+    const manifest = await this.#options.assets.importFiles(archive, sha256, name)
+    // An earlier upload may have left the same files, which must not expire before the record is written.
+    this.#unused = this.#unused.filter(
+      (each) => !manifest.files.some((file) => file.sha256 === each.sha256),
+    )
+    this.#follow()
+    this.#syncTask.request()
+    return manifest
   }
 
   /** The bytes from `start` on. Undefined if this node does not have the file. */

@@ -1,10 +1,10 @@
 /** Which files a restricted worker may read from other machines: only those that it needs itself. */
 import { assertNever } from '../../base/assert.ts'
-import { upgrades } from '../../core/records/keyspace.ts'
 import { readWorkerImage } from '../cluster-state/machine-images.ts'
-import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import type { RecordReader } from '../cluster-state/record-access.ts'
 import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
+import { readUpgrades } from '../cluster-state/maintenance.ts'
 
 /**
  * A node keeps the kinds apart, because they have different readers: a machine that boots may download any boot file,
@@ -34,9 +34,8 @@ export async function mayWorkerRead(
       return image?.files.some((file) => file.sha256 === sha256) === true
     }
     case 'binary': {
-      const upgrade = await readLocalRecord(store, upgrades, 'current')
-      const { to, from, missedBinary } = upgrade?.value ?? {}
-      const binaries = [to, from, missedBinary?.to].flatMap((release) => release?.binaries ?? [])
+      const releases = (await readUpgrades(store)).flatMap(({ to, from }) => [to, from])
+      const binaries = releases.flatMap((release) => release.binaries ?? [])
       return binaries.some((binary) => binary.sha256 === sha256)
     }
     default:

@@ -6,7 +6,7 @@ import type { Binary } from '../../core/records/schemas/upgrade.ts'
 import type { ProgramFile, ProgramManager } from '../../ports/host/program.ts'
 import type { ImageCopies } from '../assets/image-copies.ts'
 
-export type BootFileStore = Pick<ImageCopies, 'storeFile' | 'openFile'>
+export type BootFileStore = Pick<ImageCopies, 'storeFile' | 'storeImageFiles' | 'openFile'>
 
 /**
  * Stages the binary that this machine can run, which shows that it works. Stores the others as boot files. Rejects like

@@ -286,10 +286,10 @@ t.test('the settings of a subnet are ignored on a link with another prefix lengt
 })
 
 t.test('a reboot or an upgrade that has failed or waits is a problem of no machine', async (t) => {
-  const started = startReboot({ reboot: undefined, upgrade: undefined, lost: [] }, ['a'], 0)
+  const started = startReboot({ reboot: undefined, upgrades: [], lost: [] }, ['a'], 0)
   const subjects = (state: 'running' | 'failed' | 'done', reason: string) => {
     const progress = { state, reason, machine: 'a' }
-    const records = { reboot: { ...started, ...progress }, upgrade: progress as UpgradeRecord }
+    const records = { reboot: { ...started, ...progress }, upgrades: [progress as UpgradeRecord] }
     const maintenance = [...operationsOf(records)]
     return [maintenanceStopped, maintenanceWaiting].map((rule) =>
       problemsOf(rule, { maintenance }).map((each) => each.machine ?? each.subject),

@@ -20,9 +20,8 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   const why = (facts: Partial<PowerFacts>, changes: Partial<MachineRecord> = {}) =>
     whyStaysOn({
       machine: { ...own, ...changes },
-      upgrade: undefined,
+      upgrades: [],
       isMember: false,
-      isUpgraded: false,
       needsApproval: false,
       unit: undefined,
       volume: undefined,
@@ -44,13 +43,11 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
   t.match(why({ volume: 'data', usedVolume: 'data' }), 'uses its volume data')
   t.match(why({ copiedVolume: 'data' }), 'has a copy of volume data')
-  t.match(why({ upgrade: { state: 'running', absent: [] } }), 'upgrade')
-  const missed = { state: 'done' as const, absent: [own.id] }
-  t.match(why({ upgrade: missed }), 'upgrade')
-  t.equal(why({ upgrade: missed, isUpgraded: true }), undefined)
-  const to = { sha256: '', version: '0.2.0', featureLevel: 1 }
-  const missedBinary = { to, attempt: 1, source: '', absent: [...missed.absent] }
-  t.match(why({ upgrade: { state: 'done', absent: [], missedBinary } }), 'upgrade')
+  const missed = { state: 'done' as const, absent: [own.id], isUpgraded: false }
+  t.match(why({ upgrades: [{ ...missed, state: 'running', absent: [] }] }), 'upgrade')
+  t.match(why({ upgrades: [missed] }), 'upgrade')
+  t.equal(why({ upgrades: [{ ...missed, isUpgraded: true }] }), undefined)
+  t.match(why({ upgrades: [{ ...missed, absent: [] }, missed] }), 'upgrade')
 })
 
 t.test('the last Wake-on-LAN sender and the last boot node of a link stay on', async (t) => {

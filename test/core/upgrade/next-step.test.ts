@@ -124,3 +124,9 @@ t.test(
     t.notOk(hasTargetBinary({ to, state: 'done', absent: ['n1'] }, rebooted, record))
   },
 )
+
+t.test('a member that is too old to run comes first, and is no part of a majority', async (t) => {
+  const machines = [leader, second, { ...third, isBehind: true, isTooOld: true }]
+  t.match(nextUpgradeStep(running, machines), { machine: { id: third.id } })
+  t.match(nextUpgradeStep({ ...running, machine: second.id }, machines), { kind: 'wait' })
+})

@@ -29,7 +29,7 @@ t.test('a standby reboots before its owner, and one failure domain after the oth
   t.equal(orderOf([], 'xyxy'), 'bdca')
 })
 
-const idle = { reboot: undefined, upgrade: undefined, lost: [] }
+const idle = { reboot: undefined, upgrades: [], lost: [] }
 const turn = { stage: 'reboot' as const, bootId: 'first', units: [] }
 const rebooting: RebootRecord = { ...startReboot(idle, ids, 0), machine: 'b', turn }
 

@@ -369,9 +369,8 @@ t.test('a machine that missed a binary upgrade and an image upgrade gets both', 
   const hasBoth = () => hasNextBinary(worker) && runsRootImage(nextRoot)(worker)
   t.ok(await cluster.runUntil(hasBoth, upgradeTimeoutMs))
   const upgrade = () => upgrades.read(cluster.records.get(upgrades.key('current'))!)!.value
-  const isOver = () => upgrade().missedBinary === undefined && upgrade().absent.length === 0
+  const isOver = () => !cluster.records.get(upgrades.key('binary')) && upgrade().absent.length === 0
   t.ok(await cluster.runUntil(isOver, timeoutMs))
-  t.same(await eventMessages(cluster, 'upgrade.incomplete'), [])
   t.match((await getUpgradeStatus(cluster)).upgrade, { image: 'jangada', state: 'done' })
 })
 
@@ -422,15 +421,21 @@ t.test('an event reports when a missed binary upgrade is blocked for ten minutes
   })
 })
 
-t.test('a binary upgrade reports the machines that still lack the last image', async (t) => {
-  const { cluster } = await startWithMissedBinary(49, [3, 4])
+t.test('a machine gets a missed image after a later upgrade of the binary', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(49, [3, 4])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
   await upload(cluster, '/v1/upgrade?size=100&interval=0&', nextBinary)
-  t.match(await eventMessages(cluster, 'upgrade.incomplete'), [/image jangada .*: m5$/])
+  t.match((await waitFor(cluster, 'done')).earlier, [{ image: 'jangada', waiting: ['m5'] }])
+  worker.restorePower()
+  const isOver = () => !cluster.records.get(upgrades.key('image-jangada'))
+  t.ok(await cluster.runUntil(isOver, upgradeTimeoutMs))
+  t.ok(hasNextBinary(worker))
+  t.match(systemOf(worker), { rootImage: nextRoot, reboots: 1 })
+  t.equal(recordOf(cluster, worker).drain, undefined)
 })
 
-t.test('a failed install of a missed binary raises one alarm, and is not retried', async (t) => {
+t.test('a failed install of a missed binary raises one alarm, and can be resumed', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(46, [3])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
@@ -438,11 +443,13 @@ t.test('a failed install of a missed binary raises one alarm, and is not retried
   worker.restorePower()
   await cluster.runFor(15_000)
   t.same((await eventMessages(cluster, 'upgrade.failed')).length, 1)
-  t.match(await eventMessages(cluster, 'upgrade.failed'), [/JGD_DISK_FULL.*with its file.*m5$/])
-  t.match((await getUpgradeStatus(cluster)).upgrade, { state: 'done' })
+  t.match(await getUpgradeStatus(cluster), {
+    upgrade: { state: 'done' },
+    earlier: [{ state: 'failed', reason: /JGD_DISK_FULL/, waiting: ['m5'] }],
+  })
 
   worker.program!.stageError = undefined
-  await upload(cluster, '/v1/upgrade?size=100&interval=0&', nextBinary)
+  await request(cluster, 'POST', '/v1/upgrade/resume')
   t.ok(await cluster.runUntil(() => hasNextBinary(worker), upgradeTimeoutMs))
 })
 
@@ -501,6 +508,27 @@ t.test(
     t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
   },
 )
+
+t.test('of two uploads that end together, the refused one changes nothing', async (t) => {
+  const cluster = await startCluster({ seed: 42, size: 4, netbooted: [3] })
+  const { archive, sha256 } = imageWith(3)
+  const { server, core } = cluster.machines[1]!.process!
+  // This node has passed all checks when the other upgrade begins.
+  const otherHasStarted = Promise.withResolvers<void>()
+  const transact = core!.store.transact.bind(core!.store)
+  core!.store.transact = (...args) => otherHasStarted.promise.then(() => transact(...args))
+  async function* body(): AsyncGenerator<Uint8Array> {
+    yield archive
+  }
+  const url = `/v1/upgrade/image?name=jangada&sha256=${sha256}`
+  const refused = callApi(server!.api, { method: 'POST', url, body: body() })
+  await cluster.runFor(1000)
+  await startUpgrade(cluster)
+  otherHasStarted.resolve()
+  t.match(await cluster.time.runUntilSettled(refused, timeoutMs), { status: 409 })
+  t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
+  await waitFor(cluster, 'done')
+})
 
 t.test('units stop before the reboot, and start again if the reboot fails', async (t) => {
   const cluster = await startCluster({ seed: 41, size: 4, netbooted: [3] })

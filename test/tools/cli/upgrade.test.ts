@@ -10,6 +10,7 @@ import type { ProgramManager } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
 import { fakeBinary, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
+import type { BootFileStore } from '../../../src/node/upgrade/binary-upload.ts'
 
 const runningSha256 = 'a'.repeat(64)
 const nextSha256 = 'b'.repeat(64)
@@ -30,6 +31,15 @@ const next = fakeBinary('amd64', '0.2.0')
 
 async function* readNext(): AsyncGenerator<Uint8Array> {
   yield next
+}
+
+const bootFiles: BootFileStore = {
+  storeFile: async () => undefined,
+  openFile: async () => undefined,
+  storeImageFiles: async (archive, _sha256, name) => {
+    for await (const _ of archive) continue
+    return imageWith(2, name).manifest
+  },
 }
 
 const files = {
@@ -118,6 +128,7 @@ t.test('a binary of another architecture is stored, or upgraded with the others'
   } = await makeTestCluster(t, {
     program,
     bootFiles: {
+      ...bootFiles,
       storeFile: async (chunks, { sha256 }) => void stored.set(sha256, [await buffer(chunks)]),
       openFile: async (sha256) => Readable.from(stored.get(sha256) ?? []),
     },
@@ -203,11 +214,7 @@ t.test('the plan for a system image names the machines that an operator must reb
     node,
     files: textFiles,
   } = await makeTestCluster(t, {
-    importImage: async (archive, _sha256, name) => {
-      for await (const _ of archive) continue
-      node.store.put(putImage(imageWith(2, name)))
-      return imageWith(2, name)
-    },
+    bootFiles,
   })
   textFiles.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
   const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
@@ -253,7 +260,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   })
 })
 
-t.test('an upgrade warns about machines that the previous upgrade missed', async (t) => {
+t.test('the status names the machines that an earlier upgrade has missed', async (t) => {
   const { jangada, node } = await makeTestCluster(t, { program })
   const to = {
     sha256: nextSha256,
@@ -265,17 +272,36 @@ t.test('an upgrade warns about machines that the previous upgrade missed', async
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: ids.n1, ...progress, ...times }
   const command = `cluster upgrade jangada --sha256 ${nextSha256}`
-  node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
+  node.store.put(...netbooted(ids.n2, 'n2', { sticky: true }))
   node.store.put(
     machine(ids.n2, 'n2', { status: 'lost', ...imageIdentityOf(imageWith(1).manifest) }),
   )
-  t.equal((await jangada(command, files)).err, '', 'no warning if both are binary upgrades')
-
   node.store.put(upgrades.put({ ...record, image: 'jangada' }, 'current'))
-  const warning = /warning: .* the image jangada version-2 has not reached n2/
-  t.match(await jangada(command, files), { code: 0, err: warning })
-  t.match(await jangada(`${command} --yes --no-block`, files), { code: 0, err: warning })
-  t.match(await jangada('events'), { out: /image jangada version-2 no longer .* n2/ })
+  const out = /image jangada .*version-2 .* n2/
+  t.match(await jangada(`${command} --yes --no-block`, files), { code: 0, out })
+  const failed = { ...record, image: 'jangada', isEarlier: true, state: 'failed' } as const
+  node.store.put(upgrades.put(failed, 'image-jangada'))
+  t.match(await jangada('cluster upgrade status'), { code: 1, out: /upgrade resume\n$/ })
+})
+
+t.test('the command prints each change once, and one table', async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { program })
+  const changes = [
+    { machine: ids.n1 },
+    { reason: 'waits: for a test' },
+    {},
+    { state: 'done' as const },
+  ]
+  const sleep = async () => {
+    const record = upgrades.read(node.store.store.get(upgrades.key('current'))!)!.value
+    node.store.put(upgrades.put({ ...record, ...changes.shift() }, 'current'))
+  }
+  const { out } = await jangada(`cluster upgrade jangada --sha256 ${nextSha256} --yes`, {
+    ...files,
+    sleep,
+  })
+  for (const text of ['MACHINE', 'upgrading', 'for a test'])
+    t.equal(out.split(text).length - 1, 1, text)
 })
 
 t.test('a slow upload shows its progress, and outlasts an election at its end', async (t) => {

@@ -22,6 +22,8 @@ export interface CheckedCluster {
   readonly routes: readonly JudgedRoute[]
   /** The services and operations that have passed their deadlines. */
   readonly stalled: readonly string[]
+  /** The rolling reboot and the upgrades that have failed, with the commands that continue them. */
+  readonly stopped: readonly { readonly kind: string; readonly commands: string }[]
   /** The short ids of machines in unit files, each with one of its units. */
   readonly shortIds: ReadonlyMap<string, string>
 }
@@ -56,6 +58,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   return groupFindings([
     ...checkWholeCluster(cluster, ready),
     ...checkApplications(cluster),
+    ...checkMaintenance(cluster),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
     ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
@@ -160,6 +163,15 @@ function* checkApplications({ routes, stalled }: CheckedCluster): Generator<Find
   }
   if (stalled.length > 0)
     yield finding('warning', 'Stalled', `no progress with ${listNames(stalled)}`, 'jangada status')
+}
+
+/** The reason may be the text of a worker, so the finding only says where to read it. */
+function* checkMaintenance({ stopped }: CheckedCluster): Generator<Finding> {
+  for (const { kind, commands } of stopped) {
+    const status = kind === 'reboot' ? 'jangada machine reboot' : 'jangada cluster upgrade status'
+    const next = `correct what "${status}" shows, and run ${commands}`
+    yield finding('warning', `MaintenanceStopped:${kind}`, `the rolling ${kind} has stopped`, next)
+  }
 }
 
 function* checkBackups({ hasTarget, volumes, leftOut }: UnsavedData): Generator<Finding> {

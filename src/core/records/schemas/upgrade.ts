@@ -60,23 +60,7 @@ export type Turn = Type.Static<typeof turnSchema>
 
 const machineIds = Type.Array(hexId, { maxItems: 4096 })
 
-/**
- * Tracks the machines that missed a completed upgrade of the binary (`core/upgrade/missed-binary.ts`). The fields are
- * copied from that upgrade's record.
- */
-const missedBinarySchema = Type.Object({
-  to: releaseSchema,
-  isBack: Type.Optional(Type.Literal(true)),
-  attempt: count,
-  source: hexId,
-  /** The machines that still need the binary. Never empty. */
-  absent: machineIds,
-  /** The machine that is replacing its binary now. Always one of the machines in `absent`. */
-  machine: Type.Optional(hexId),
-})
-export type MissedBinary = Type.Static<typeof missedBinarySchema>
-
-/** `/jangada/upgrade/current`: the most recent upgrade. The leader drives it. */
+/** `/jangada/upgrade/NAME`: the most recent upgrade of the binary, or of one image (`core/upgrade/upgrades.ts`). */
 export const upgradeSchema = Type.Object({
   v: version,
   /** The name of the system image that the upgrade replaces. Absent for an upgrade of the binary. */
@@ -105,8 +89,8 @@ export const upgradeSchema = Type.Object({
   attempt: count,
   /** Machines that were lost when an operator last continued the upgrade. They get the release when they come back. */
   absent: machineIds,
-  /** Set only for image upgrades, while some machines still lack the binary from the last binary upgrade. */
-  missedBinary: Type.Optional(missedBinarySchema),
+  /** An upgrade of something else has followed. This one continues only for `absent`, and is never `running`. */
+  isEarlier: Type.Optional(Type.Literal(true)),
   /** The machine to which the operator uploaded the release. */
   source: hexId,
   /** The pause between the upgrades of two machines, so that problems with the new release can show up. */

@@ -5,7 +5,7 @@ import { findUnsavedData } from '../../../core/backups/coverage.ts'
 import { checkCluster } from '../../../core/conditions/checks/cluster.ts'
 import type { Inspection } from '../../../core/conditions/checks/inspection.ts'
 import { backupTargets, receivers } from '../../../core/records/keyspace.ts'
-import { plannedAbsence } from '../../../core/upgrade/maintenance.ts'
+import { operationsOf, plannedAbsence } from '../../../core/upgrade/maintenance.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { waitAtMost } from '../../../ports/clock.ts'
 import { inspectCall } from '../../agent/status/inspection.ts'
@@ -90,6 +90,7 @@ async function runChecks(context: ApiContext): Promise<ChecksResponse> {
       unsaved,
       routes: await readJudgedRoutes(context),
       stalled: await readStalled(context),
+      stopped: [...operationsOf(maintenance)].filter(({ state }) => state === 'failed'),
     }),
     checked: ready.flatMap(({ id, name }) => {
       const found = inspections.get(id)

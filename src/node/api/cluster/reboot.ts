@@ -1,6 +1,6 @@
 /** Reboots machines one after the other. These routes only record the request; the leader carries it out. */
 import * as Type from 'typebox'
-import { reboots, upgrades } from '../../../core/records/keyspace.ts'
+import { reboots } from '../../../core/records/keyspace.ts'
 import type { RebootRecord } from '../../../core/records/schemas/upgrade.ts'
 import {
   cancelReboot,
@@ -20,6 +20,7 @@ import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { type RebootResponse, rebootResponseSchema } from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
+import { readUpgradesToChange } from '../../cluster-state/maintenance.ts'
 
 const startSchema = Type.Object({
   machines: Type.Array(Type.String({ maxLength: 256 }), {
@@ -95,19 +96,16 @@ function changeReboot(
   const { store } = context
   return commitAndAwaitApplied(store, async () => {
     const reboot = await readRecord(store, reboots, 'current')
-    const upgrade = await readRecord(store, upgrades, 'current')
+    const upgrades = await readUpgradesToChange(store)
     const cluster = await readMachines(context)
     const lost = [...cluster.machines.values()].flatMap(({ id, status }) =>
       status === 'lost' ? id : [],
     )
-    const record = decide({ reboot: reboot?.value, upgrade: upgrade?.value, lost })
+    const record = decide({ reboot: reboot?.value, upgrades: upgrades.all, lost })
     const message = `a rolling reboot was ${verb}`
     return {
       value: toRebootResponse(record, cluster),
-      compare: [
-        unchanged(reboots.key('current'), reboot),
-        unchanged(upgrades.key('current'), upgrade),
-      ],
+      compare: [unchanged(reboots.key('current'), reboot), ...upgrades.compare],
       then: [
         reboots.put(record, 'current'),
         putEvent(context, { kind: 'machine.reboot-changed', severity: 'info', message }),

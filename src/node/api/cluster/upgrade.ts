@@ -44,13 +44,19 @@ import { requireNoReboot } from '../../../core/upgrade/reboot.ts'
 import {
   acceptUpgrade,
   describeTarget,
-  pauseUpgrade,
   requireMayStart,
-  resumeUpgrade,
   revertUpgrade,
   startUpgrade,
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
+import {
+  lastUpgrade,
+  pauseUpgrades,
+  resumeUpgrades,
+  upgradeName,
+  type Upgrades,
+  withLastUpgrade,
+} from '../../../core/upgrade/upgrades.ts'
 import type { ProgramManager, ProgramFile } from '../../../ports/host/program.ts'
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
@@ -83,6 +89,9 @@ import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { afterUpload } from '../../assets/after-upload.ts'
+import { readUpgrades, readUpgradesToChange } from '../../cluster-state/maintenance.ts'
+import { assertPresent } from '../../../base/assert.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3
@@ -208,20 +217,25 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
   ...imageRoutes(context),
   ...(
     [
-      ['pause', 'pauseUpgrade', 'Pauses the upgrade after the current machine', pauseUpgrade],
+      ['pause', 'pauseUpgrade', 'Pauses the upgrade after the current machine', pauseUpgrades],
       [
         'resume',
         'resumeUpgrade',
         'Continues an upgrade that was paused or has failed',
-        resumeUpgrade,
+        resumeUpgrades,
       ],
       [
         'accept',
         'acceptUpgrade',
         'Enables the features that the previous release does not support',
-        acceptUpgrade,
+        changeLast(acceptUpgrade),
       ],
-      ['back', 'revertUpgrade', 'Rolls all machines back to the previous release', revertUpgrade],
+      [
+        'back',
+        'revertUpgrade',
+        'Rolls all machines back to the previous release',
+        changeLast(revertUpgrade),
+      ],
     ] as const
   ).map(([name, operationId, summary, decide]) =>
     route({
@@ -230,8 +244,7 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
       access: 'admin',
       schema: { operationId, summary, responses: { 200: upgradeResponseSchema } },
       handler: async () => {
-        const nowMs = context.clock.wallMs()
-        await changeUpgrade(context, (current, conditions) => decide(current, conditions, nowMs))
+        await changeUpgrades(context, decide)
         return readUpgrade(context)
       },
     }),
@@ -294,23 +307,25 @@ async function importAndStart(
     intervalMs,
   }: { readonly sha256: string; readonly image: string; readonly intervalMs: number },
 ): Promise<void> {
-  const { clock, machineId: source, importImage } = context
-  if (importImage === undefined)
-    throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
-  let running = toRelease(await requireUpgradableImage(context, image))
-  // Another upgrade may begin during the upload, so check again at the end of the stream. If that check throws, the
-  // import aborts before it can replace the other upgrade's image.
-  async function* checked(): AsyncGenerator<Uint8Array> {
-    yield* archive
-    running = toRelease(await afterUpload(clock, () => requireUpgradableImage(context, image)))
-  }
-  const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'))
-  const start = { image, to: toRelease(manifest), running, source, intervalMs }
-  await afterUpload(clock, () =>
-    changeUpgrade(context, (current, conditions) =>
-      startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
-    ),
-  )
+  const { clock, machineId: source } = context
+  // Refuse before the upload, if possible.
+  toRelease(await requireUpgradableImage(context, image))
+  const name = versionName(image, 'next')
+  const manifest = await requireBootFiles(context).storeImageFiles(archive, sha256, name)
+  const to = toRelease(manifest)
+  const record = {
+    v: 1,
+    sha256,
+    manifest: JSON.stringify(manifest),
+    importedMs: clock.wallMs(),
+  } as const
+  await afterUpload(clock, async () => {
+    const running = toRelease(await requireUpgradableImage(context, image))
+    const start = changeLast((current, conditions, nowMs) =>
+      startUpgrade(current, { image, to, running, source, intervalMs, nowMs }, conditions),
+    )
+    await changeUpgrades(context, start, systemImages.put(record, name))
+  })
 }
 
 async function planImageUpgrade(
@@ -369,7 +384,10 @@ async function uploadAndStart(
     if ([...binaries, ...present].some((each) => each.architecture !== architecture))
       await storeBinaries(context, [own, ...binaries], upgrade)
     if (isUpgrade)
-      await changeUpgrade(context, (latest, conditions) => decide(latest, conditions, to))
+      await changeUpgrades(
+        context,
+        changeLast((latest, conditions) => decide(latest, conditions, to)),
+      )
   })
 }
 
@@ -400,84 +418,83 @@ const readPresentMachines = async (context: ApiContext): Promise<readonly Machin
     value.status === 'left' ? [] : [value],
   )
 
-/** Writes the record that `decide` returns. */
-async function changeUpgrade(
+type Change<From, To = From> = (from: From, conditions: UpgradeConditions, nowMs: number) => To
+
+function changeLast(decide: Change<UpgradeRecord | undefined, UpgradeRecord>): Change<Upgrades> {
+  return (all, conditions, nowMs) =>
+    withLastUpgrade(all, decide(lastUpgrade(all), conditions, nowMs))
+}
+
+/** Writes the records that `decide` returns. `putImage` is in the same transaction, so a refusal replaces no image. */
+async function changeUpgrades(
   context: ApiContext,
-  decide: (current: UpgradeRecord | undefined, conditions: UpgradeConditions) => UpgradeRecord,
+  decide: Change<Upgrades>,
+  putImage?: Operation,
 ): Promise<void> {
-  const { store } = context
+  const { store, clock } = context
   await commitAndAwaitApplied(store, async () => {
-    const stored = await readRecord(store, upgrades, 'current')
-    const value = decide(stored?.value, await readConditions(context))
+    const { all: before, compare } = await readUpgradesToChange(store)
+    const after = decide(before, await readConditions(context), clock.wallMs())
+    const replaced = lastUpgrade(before)
+    const value = assertPresent(lastUpgrade(after), 'the last upgrade')
     const reboot = await readRecord(store, reboots, 'current')
     if (value.state === 'running') requireNoReboot(reboot?.value)
-    const message = `upgrade to ${describeTarget(value)}: ${value.state}`
-    const isNew = value.startedMs !== stored?.value.startedMs
-    const hasNewTarget = !isSameRelease(value.to, stored?.value.to)
+    const changed = after.find((each) => !before.some((old) => sameJson(old, each))) ?? value
+    const state = changed.isEarlier && changed.state === 'done' ? 'resumed' : changed.state
+    const message = `upgrade to ${describeTarget(changed)}: ${state}`
+    const isNewBinary = value.image === undefined && value.startedMs !== replaced?.startedMs
+    const hasNewTarget = !isSameRelease(value.to, replaced?.to)
     // A rollback needs the earlier binary of each architecture.
     if (hasNewTarget && value.to.binaries !== undefined)
       machinesWithBinary(value.to.binaries, await readPresentMachines(context))
-    // A new image is imported under the right name, so only a rollback (`back`) renames images.
+    // Only a rollback (`back`) renames images.
     const versions =
-      hasNewTarget && value.image !== undefined
+      hasNewTarget && value.image !== undefined && putImage === undefined
         ? await readImageVersions(store, value.image)
         : undefined
     const renames = versions?.rename(renamesForRollback(value, versions.manifests))
+    const ended = new Set(before.map(upgradeName)).difference(new Set(after.map(upgradeName)))
     return {
       value,
-      compare: [
-        unchanged(upgrades.key('current'), stored),
-        unchanged(reboots.key('current'), reboot),
-        ...(renames?.compare ?? []),
-      ],
+      compare: [...compare, unchanged(reboots.key('current'), reboot), ...(renames?.compare ?? [])],
       then: [
-        ...(renames?.operations ?? []),
-        upgrades.put(value, 'current'),
+        ...(putImage ? [putImage] : (renames?.operations ?? [])),
+        ...after.map((each) => upgrades.put(each, upgradeName(each))),
+        ...Array.from(ended, (name) => ({ kind: 'delete', key: upgrades.key(name) }) as const),
         // A new upgrade deletes the records that mark machines as upgraded, so that each machine is checked again. Its
         // binary may have been replaced by hand in the meantime.
-        ...(isNew ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
+        ...(isNewBinary ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
         putEvent(context, { kind: 'upgrade.changed', severity: 'info', message }),
-        ...(await reportMissedMachines(context, stored?.value, value)),
       ],
     }
   })
 }
 
-/**
- * The cluster records only one upgrade. A completed image upgrade still waits for the machines that were lost or off.
- * That wait ends when an upgrade of the binary or of another image replaces the record. In that case, this function
- * returns a warning event that lists those machines. For machines that missed a binary upgrade, see
- * `core/upgrade/missed-binary.ts`.
- */
-async function reportMissedMachines(
-  context: ApiContext,
-  replaced: UpgradeRecord | undefined,
-  { image }: UpgradeRecord,
-): Promise<readonly Operation[]> {
-  if (replaced?.image === undefined || replaced.image === image) return []
-  const names = (await readMachineRows(context, replaced)).flatMap(({ id, name, isUpgraded }) =>
-    !isUpgraded && replaced.absent.includes(id) ? [name] : [],
-  )
-  if (names.length === 0) return []
-  const message =
-    `the upgrade to ${describeTarget(replaced)} no longer waits for machines that were lost or off. ` +
-    `Next: repeat it with its file when they are back: ${names.join(', ')}`
-  return [putEvent(context, { kind: 'upgrade.incomplete', severity: 'warning', message })]
-}
+const readFeatureLevel = async (store: RecordReader): Promise<number> =>
+  (await readLocalRecord(store, clusterSettings, 'cluster'))?.value.featureLevel ??
+  firstFeatureLevel
 
 async function readConditions({ store }: ApiContext): Promise<UpgradeConditions> {
-  const settings = await readLocalRecord(store, clusterSettings, 'cluster')
   const known = await listRecords(store, machines, 'local')
   return {
-    featureLevel: settings?.value.featureLevel ?? firstFeatureLevel,
+    featureLevel: await readFeatureLevel(store),
     lost: known.flatMap(({ value: { id, status } }) => (status === 'lost' ? [id] : [])),
   }
 }
 
 async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promise<UpgradeResponse> {
-  const upgrade = (await readLocalRecord(context.store, upgrades, 'current'))?.value
+  const all = await readUpgrades(context.store)
+  const upgrade = lastUpgrade(all)
+  const earlier = []
+  for (const record of all.filter(({ isEarlier }) => isEarlier)) {
+    const waiting = (await readMachineRows(context, record)).flatMap(({ id, name, isUpgraded }) =>
+      !isUpgraded && record.absent.includes(id) ? name : [],
+    )
+    if (waiting.length > 0 || record.state !== 'done') earlier.push({ ...toRow(record), waiting })
+  }
   return {
     upgrade: upgrade === undefined ? null : toRow(upgrade),
+    earlier,
     machines: await readMachineRows(context, isPlan ? undefined : upgrade),
   }
 }
@@ -497,6 +514,7 @@ async function readMachineRows(
     machines: (await listRecords(store, machines, 'local')).map(({ value }) => value),
     members: (await listRecords(store, members, 'local')).map(({ value }) => value),
     upgraded: (await listRecords(store, upgradedMachines, 'local')).map(({ value }) => value),
+    featureLevel: await readFeatureLevel(store),
   }
   const { leader, voters } = await readMemberView(context)
   // Only the leader knows which members are reachable. Placeholder values are enough here, because the upgrade order

@@ -97,7 +97,7 @@ export class LiveCluster {
   }
 
   get maintenance(): Maintenance {
-    return { reboot: this.reboots.values[0], upgrade: this.upgrades.values[0] }
+    return { reboot: this.reboots.values[0], upgrades: this.upgrades.values }
   }
 
   get machinesRevision(): number | undefined {

@@ -38,6 +38,7 @@ import type { ApiContext } from '../context.ts'
 import { stalenessOf } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
 import { readServiceRows } from '../services/rows.ts'
+import { isStopped, lastUpgrade } from '../../../core/upgrade/upgrades.ts'
 
 /** How many recent events `/status` shows; `/v1/events` returns more. */
 export const eventsInStatus = 50
@@ -178,7 +179,8 @@ export const storeStatus = ({ records, view: { quotaUsage } }: StatusSnapshot): 
 })
 
 export function maintenanceStatus({ records, maintenance }: StatusSnapshot): MaintenanceStatus {
-  const { reboot, upgrade } = maintenance
+  const { reboot, upgrades = [] } = maintenance
+  const upgrade = upgrades.find(isStopped) ?? lastUpgrade(upgrades)
   const lost = records.machines.values().filter((machine) => statusOf(machine) === 'lost')
   const { rebooting = [], drained = [] } = Object.groupBy(
     lost,

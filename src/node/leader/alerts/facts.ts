@@ -216,8 +216,7 @@ export class FactSource {
 
   #maintenance(): ClusterFacts['maintenance'] {
     const reboot = this.#views.reboots.get('current')?.value
-    const upgrade = this.#views.upgrades.get('current')?.value
-    return [...operationsOf({ reboot, upgrade })]
+    return [...operationsOf({ reboot, upgrades: this.#views.upgrades.values })]
   }
 
   #jobs(): ClusterFacts['jobs'] {

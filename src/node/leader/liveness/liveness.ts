@@ -57,6 +57,8 @@ import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
 import { Runner } from '../runner.ts'
+import { findReplacingMachine } from '../../../core/upgrade/requests.ts'
+import type { Upgrades } from '../../../core/upgrade/upgrades.ts'
 
 /**
  * How long a new leader waits for the heartbeat tables of the other members before it declares any machine
@@ -98,6 +100,8 @@ export interface LivenessOptions {
 export class LivenessController {
   readonly #options: LivenessOptions
   readonly #machines: ChangeTrackingView<MachineRecord, [string]>
+  /** Kept for one revision of the store, because a check needs them for each machine. */
+  #knownUpgrades: { readonly revision: number; readonly all: Upgrades } | undefined
   /** Machines for which "lost" is being written: their heartbeats are no longer acknowledged. */
   readonly #declaringLost = new Set<MachineId>()
   /** The Raft member id that each machine reports (0 for none), and since when. */
@@ -389,13 +393,8 @@ export class LivenessController {
 
   /** The record of the upgrade gives its machine time, because a busy node may exit before it has announced its stop. */
   #upgradeEndMs(id: MachineId): number {
-    const { context, leaderTerm, table } = this.#options
-    const item = context.store.member.store.get(upgrades.key('current'))
-    const upgrade = item && upgrades.read(item)?.value
-    if (upgrade === undefined) return 0
-    const isBinaryTurn =
-      upgrade.machine === id && upgrade.image === undefined && upgrade.state !== 'failed'
-    if (!isBinaryTurn && upgrade.missedBinary?.machine !== id) return 0
+    const { leaderTerm, table } = this.#options
+    if (!this.#upgrades().some((each) => findReplacingMachine(each) === id)) return 0
     return (table.lastHeartbeatMs(id) ?? leaderTerm.electedMs) + upgradeSilenceMs
   }
 
@@ -415,13 +414,23 @@ export class LivenessController {
     return false
   }
 
+  #upgrades(): Upgrades {
+    const { store } = this.#options.context.store.member
+    if (this.#knownUpgrades?.revision !== store.revision) {
+      const outcome = store.range(upgrades.range)
+      const items = outcome.kind === 'range' ? outcome.result.items : []
+      const all = items.flatMap((item) => upgrades.read(item)?.value ?? [])
+      this.#knownUpgrades = { revision: store.revision, all }
+    }
+    return this.#knownUpgrades.all
+  }
+
   #maintenance(): Maintenance {
     const { store } = this.#options.context.store.member
     const reboot = store.get(reboots.key('current'))
-    const upgrade = store.get(upgrades.key('current'))
     return {
       reboot: reboot && reboots.read(reboot)?.value,
-      upgrade: upgrade && upgrades.read(upgrade)?.value,
+      upgrades: this.#upgrades(),
     }
   }
 

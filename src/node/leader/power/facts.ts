@@ -13,6 +13,7 @@ import { findJobThatNeeds } from './job-copies.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
+import { readUpgrades } from '../../cluster-state/maintenance.ts'
 
 /**
  * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is cheap
@@ -53,14 +54,15 @@ export class PowerFactsReader {
     const admission = await readLocalRecord(store, keyspace.admissions, id)
     const settings = await readLocalRecord(store, keyspace.clusterSettings, 'cluster')
     const policy = settings?.value.admission ?? 'sticky'
-    const upgrade = (await readLocalRecord(store, keyspace.upgrades, 'current'))?.value
     const upgraded = (await readLocalRecord(store, keyspace.upgradedMachines, id))?.value
     return {
       machine,
       isMember: memberMachines.includes(id),
       job: await findJobThatNeeds(store, machine, memberMachines),
-      upgrade,
-      isUpgraded: upgrade !== undefined && hasTargetBinary(upgrade, machine, upgraded),
+      upgrades: (await readUpgrades(store)).map((upgrade) => ({
+        ...upgrade,
+        isUpgraded: hasTargetBinary(upgrade, machine, upgraded),
+      })),
       needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
       unit: await findUnitKeepingMachineOn(store, id),
     }

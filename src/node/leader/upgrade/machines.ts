@@ -33,11 +33,13 @@ export interface UpgradeRecords {
   readonly machines: readonly MachineRecord[]
   readonly members: readonly MemberRecord[]
   readonly upgraded: readonly UpgradedRecord[]
+  /** The feature level of the cluster. */
+  readonly featureLevel: number
 }
 
 /** All machines that have not left the cluster. Without `upgrade`, none of them counts as upgraded. */
 export function toUpgradeMachines(
-  { machines, members, upgraded }: UpgradeRecords,
+  { machines, members, upgraded, featureLevel }: UpgradeRecords,
   upgrade: UpgradeTarget | undefined,
   quorum: QuorumReport,
 ): readonly UpgradeMachine[] {
@@ -60,7 +62,10 @@ export function toUpgradeMachines(
       report !== undefined && (!report.isReachable || report.lagEntries > lagEntriesMax)
     const isEngineReachable = !conditions.some(({ type }) => type === 'EngineReady')
     const role = roleOf(report, quorum.leader)
-    return [{ id, name, architecture, status, isUpgraded, isBehind, isEngineReachable, role }]
+    const isTooOld = report !== undefined && machine.featureLevel < featureLevel
+    return [
+      { id, name, architecture, status, isUpgraded, isBehind, isTooOld, isEngineReachable, role },
+    ]
   })
 }
 

@@ -13,8 +13,4 @@ export class ObstacleTimer {
     this.#obstacle.isReported = true
     return true
   }
-
-  reset(): void {
-    this.#obstacle = undefined
-  }
 }

@@ -213,7 +213,7 @@ export class TurnSteps {
     const latest =
       current.change === undefined
         ? await readRecord(context.store, reboots, 'current')
-        : await readRecord(context.store, upgrades, 'current')
+        : await readRecord(context.store, upgrades, ...upgrades.partsOf(current.progress.key))
     assertStillLeading(leaderTerm)
     if (latest?.modRevision !== current.progress.modRevision) return
     await this.#ask(current, { action: 'reboot', bootId })

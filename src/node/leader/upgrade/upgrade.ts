@@ -1,6 +1,6 @@
 /**
- * Drives the upgrade that an operator has started: one machine at a time gets the new `jangada` binary
- * or system image (`core/upgrade`). Everything that the next leader needs is in the upgrade record.
+ * Drives the upgrades that an operator has started: one machine at a time gets the new `jangada` binary
+ * or system image (`core/upgrade`). Everything that the next leader needs is in their records.
  *
  * The same loop drives a rolling reboot, so a reboot and an upgrade never act at the same time.
  */
@@ -11,11 +11,7 @@ import { cutText } from '../../../base/text/text.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type {
-  MissedBinary,
-  UpgradedRecord,
-  UpgradeRecord,
-} from '../../../core/records/schemas/upgrade.ts'
+import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import {
   machines,
   members,
@@ -28,7 +24,6 @@ import type { Operation } from '../../../core/store/types.ts'
 import { binaryFor } from '../../../core/upgrade/binaries.ts'
 import { silentMsMax } from '../../../core/upgrade/turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
-import { filterAbsentMachines, nextMissedBinaryStep } from '../../../core/upgrade/missed-binary.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import {
   completeUpgrade,
@@ -48,6 +43,17 @@ import { ObstacleTimer } from './obstacle-timer.ts'
 import { RollingReboot } from './reboot.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import {
+  chooseUpgrade,
+  isOver,
+  isStopped,
+  lastUpgrade,
+  machinesForEarlier,
+  upgradeName,
+  type Upgrades,
+} from '../../../core/upgrade/upgrades.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { clusterLevel } from '../../replica/store/feature-gate.ts'
 
 const checkEveryMs = 250
 /** The pause between two checks when no upgrade is in progress, or when the upgrade is blocked. */
@@ -84,8 +90,10 @@ export class UpgradeController {
   #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When this leader last upgraded a machine. Initially the time of its election. */
   #upgradedMs: number
-  readonly #obstacleTimer = new ObstacleTimer()
-  readonly #missedBinaryObstacleTimer = new ObstacleTimer()
+  /** By the key of the upgrade. */
+  readonly #obstacleTimers = new Map<string, ObstacleTimer>()
+  /** The records at the beginning of this pass. */
+  #upgrades: Upgrades = []
   /** Created with the first upgrade of the term. */
   #views: Views | undefined
 
@@ -120,30 +128,45 @@ export class UpgradeController {
       this.#lastResponse = undefined
       return reboot.value.state === 'running' && this.#reboot.continue(reboot)
     }
-    const item = store.get(upgrades.key('current'))
-    const upgrade = item && upgrades.read(item)
-    return upgrade !== undefined && this.#continue(upgrade)
+    if (store.get(upgrades.key('current')) === undefined) return false
+    return this.#continueAll(await listRecords(this.#options.context.store, upgrades, 'local'))
   }
 
-  async #continue(upgrade: Stored<UpgradeRecord>): Promise<boolean> {
-    const { state, absent, missedBinary } = upgrade.value
-    const isOver = state === 'done' && absent.length === 0 && missedBinary === undefined
-    if (isOver || state === 'paused' || state === 'failed') {
+  async #continueAll(stored: readonly Stored<UpgradeRecord>[]): Promise<boolean> {
+    this.#upgrades = stored.map(({ value }) => value)
+    const last = lastUpgrade(this.#upgrades)
+    if (last === undefined || isStopped(last) || this.#upgrades.every(isOver)) {
       this.#lastResponse = undefined
+      this.#obstacleTimers.clear()
       return false
     }
-    const all = await this.#readMachines(upgrade.value)
-    if (all === undefined) return true
+    const open = []
+    for (const upgrade of stored.filter(({ value }) => !isOver(value))) {
+      const all = await this.#readMachines(upgrade.value)
+      if (all === undefined) return true
+      open.push({ ...upgrade, machines: all })
+    }
+    const chosen = chooseUpgrade(open)
+    if (chosen === undefined || chosen.value.image !== undefined) this.#lastResponse = undefined
+    let isBusy = false
+    for (const each of open.filter(({ value }) => !isStopped(value))) {
+      if (chosen === undefined || each === chosen) {
+        if (await this.#continue(each, each.machines)) isBusy = true
+      } else if (each.value.state === 'running') {
+        await this.#wait(each, `a machine that was absent gets ${describeTarget(chosen.value)}`)
+      }
+    }
+    return isBusy
+  }
+
+  async #continue(upgrade: Stored<UpgradeRecord>, all: readonly ImageMachine[]): Promise<boolean> {
     if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all)))
-      return true
-    if (
-      missedBinary !== undefined &&
-      (await this.#continueMissedBinary(upgrade, missedBinary, all))
-    )
       return true
     const step = nextUpgradeStep(upgrade.value, all)
     switch (step.kind) {
       case 'none':
+        this.#obstacleTimers.delete(upgrade.key)
+        await this.#write(upgrade, { reason: '' })
         return false
       case 'wait':
         // The leader sends no requests during the wait, so restart the timeout for the machine's response.
@@ -158,6 +181,7 @@ export class UpgradeController {
           return true
         if (upgrade.value.image !== undefined)
           return this.#upgradeImage(upgrade, upgrade.value.image, step.machine)
+        this.#obstacleTimers.delete(upgrade.key)
         await this.#upgrade(upgrade, step.machine, all)
         return true
       case 'finish':
@@ -180,7 +204,9 @@ export class UpgradeController {
    * event, because it raises an alarm when it times out.
    */
   async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
-    const isLong = this.#obstacleTimer.shouldReport(why, this.#options.context.clock.monotonicMs())
+    const timer = this.#obstacleTimers.get(upgrade.key) ?? new ObstacleTimer()
+    this.#obstacleTimers.set(upgrade.key, timer)
+    const isLong = timer.shouldReport(why, this.#options.context.clock.monotonicMs())
     const events = isLong && !hasLimit ? [this.#waitingEvent(upgrade.value, why)] : []
     await this.#write(upgrade, { reason: cutText(`waits: ${why}`, textMax) }, events)
   }
@@ -219,16 +245,18 @@ export class UpgradeController {
       machines: known.values,
       members: memberRecords.values,
       upgraded: upgraded.values,
+      featureLevel: clusterLevel(context.store.member.store),
     }
-    const all = toUpgradeMachines(records, upgrade, quorum())
+    let all = toUpgradeMachines(records, upgrade, quorum())
+    if (upgrade?.isEarlier) all = machinesForEarlier(upgrade, this.#upgrades, all)
     if (upgrade?.image === undefined) return all
     return readImageMachines(timeSlicedReader(context), all, records.machines, upgrade)
   }
 
   /**
-   * Ends drains that an image upgrade no longer needs, for example during a rollback, or because a binary
-   * upgrade has superseded the image upgrade. Also updates `absent`, the list of machines to upgrade when they come
-   * back. A machine is removed from that list if it is back and needs no reboot. Resolves to true after a write.
+   * Ends drains that an image upgrade no longer needs, for example during a rollback, or because another
+   * upgrade goes first. Also updates `absent`, the list of machines to upgrade when they come
+   * back. A machine is removed from that list if it has left, or is back and needs no reboot. Resolves to true after a write.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
     const { image, absent, machine: current, turn } = upgrade.value
@@ -237,15 +265,20 @@ export class UpgradeController {
     for (const machine of all) {
       const stored = this.#views?.machines.get(machine.id)
       if (stored?.value.drain?.byUpgrade !== true) continue
+      if (
+        this.#upgrades.some((each) => isStopped(each) && each.machine === machine.id && each.turn)
+      )
+        continue
       const isRebooting = machine.id === current && turn?.stage === 'reboot'
       const isAbsent = machine.status !== 'ready' && absent.includes(machine.id) && !isRebooting
       if (image !== undefined && !needsNoReboot(machine) && !isAbsent) continue
       await this.#transact(upgrade, upgrade.value, this.#turnSteps.undrain(stored))
       return true
     }
-    if (image === undefined) return false
     const remaining = new Set(
-      all.flatMap((each) => (each.status !== 'ready' || !needsNoReboot(each) ? [each.id] : [])),
+      all.flatMap((each) =>
+        image === undefined || each.status !== 'ready' || !needsNoReboot(each) ? [each.id] : [],
+      ),
     )
     if (absent.every((id) => remaining.has(id))) return false
     await this.#write(upgrade, { absent: absent.filter((id) => remaining.has(id)) })
@@ -375,51 +408,6 @@ export class UpgradeController {
     }
   }
 
-  /**
-   * Sends the binary of an earlier upgrade to the machines that were absent during that upgrade. Resolves to false if
-   * none of them can get the binary now. In that case the current image upgrade continues.
-   */
-  async #continueMissedBinary(
-    upgrade: Stored<UpgradeRecord>,
-    missed: MissedBinary,
-    all: readonly UpgradeMachine[],
-  ): Promise<boolean> {
-    const { context } = this.#options
-    const { missedBinary: _missed, ...record } = upgrade.value
-    const write = async (missedBinary?: MissedBinary, ...operations: Operation[]) => {
-      const value = { ...record, ...(missedBinary && { missedBinary }) }
-      await this.#transact(upgrade, value, { operations })
-      return true
-    }
-    const names = new Map(all.map(({ id, name }) => [id, name]))
-    const inCluster = filterAbsentMachines(missed, (id) => names.has(id))
-    if (inCluster?.absent.length !== missed.absent.length) return write(inCluster)
-    const step = nextMissedBinaryStep(upgrade.value, missed, all)
-    const timer = this.#missedBinaryObstacleTimer
-    if (step.kind !== 'wait') timer.reset()
-    else if (timer.shouldReport(step.why, context.clock.monotonicMs()))
-      return write(missed, this.#waitingEvent({ ...missed, state: 'done' }, step.why))
-    if (step.kind !== 'upgrade') {
-      this.#lastResponse = undefined
-      return false
-    }
-    const { machine } = step
-    const { id } = machine
-    if (missed.machine !== id) {
-      const isTooEarly = this.#isInPauseBetweenMachines({ ...record, machine: id })
-      return isTooEarly || write({ ...missed, machine: id })
-    }
-    const { state, reason } = await this.#requestBinary(missed, machine, all)
-    if (state === 'working') return true
-    this.#upgradedMs = context.clock.monotonicMs()
-    if (state === 'done') return write(filterAbsentMachines(missed, (each) => each !== id))
-    // As in any upgrade, no other machine gets the binary after a failure.
-    const message =
-      `the upgrade to ${describeTarget(missed)} has stopped: ${reason}. ` +
-      `Next: correct this, and repeat the upgrade with its file. It has not reached ${missed.absent.map((each) => names.get(each)).join(', ')}`
-    return write(undefined, putEvent(context, { ...failedEvent, message, machine: id }))
-  }
-
   async #recordUpgraded(upgrade: Stored<UpgradeRecord>, id: string, bootId: string): Promise<void> {
     const { to, absent } = upgrade.value
     const atMs = this.#options.context.clock.wallMs()
@@ -477,9 +465,13 @@ export class UpgradeController {
     value: UpgradeRecord,
     { compare = [], operations }: Writes,
   ): Promise<void> {
+    const write: Operation =
+      value.isEarlier && isOver(value)
+        ? { kind: 'delete', key: upgrade.key }
+        : upgrades.put(value, upgradeName(value))
     await this.#options.context.store.transact({
       compare: [unchanged(upgrade.key, upgrade), ...compare],
-      then: [upgrades.put(value, 'current'), ...operations],
+      then: [write, ...operations],
       otherwise: [],
       term: this.#options.leaderTerm.term,
     })

@@ -71,6 +71,7 @@ import { StandbyReview } from './standby-review.ts'
 import { failuresAfter, healthyWrites, refusalWrites, stepWrites } from './writes.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
+import { readUpgrades } from '../../cluster-state/maintenance.ts'
 
 /** How often deadlines are checked while there are sets or operations. */
 const checkEveryMs = 1000
@@ -206,9 +207,12 @@ export class VolumeController {
   async #readReboot(): Promise<PlannedReboot | undefined> {
     const { store } = this.#context
     const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
-    const upgrade = await readLocalRecord(store, keyspace.upgrades, 'current')
-    for (const progress of [reboot, upgrade]) {
-      const { machine, turn, state } = progress?.value ?? {}
+    // A failed upgrade keeps its turn, while another one may reboot a machine.
+    const upgrades = (await readUpgrades(store)).toSorted(
+      (a, b) => Number(a.state === 'failed') - Number(b.state === 'failed'),
+    )
+    for (const progress of [reboot?.value, ...upgrades]) {
+      const { machine, turn, state } = progress ?? {}
       if (machine !== undefined && turn?.stage === 'reboot')
         return { machine, bootId: turn.bootId, isRunning: state === 'running' }
     }

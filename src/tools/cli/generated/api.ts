@@ -5199,6 +5199,39 @@ export interface UpgradeResponse {
      */
     backUntilMs?: number
   } | null
+  /** Earlier upgrades that continue for machines that were lost or off. */
+  earlier: readonly {
+    /** The release that all machines get. */
+    to: Release
+    /** The previous release. */
+    from: Release
+    /**
+     * The name of the system image. Absent when the upgrade replaces the binary.
+     * @maxLength 1024
+     */
+    image?: string
+    /** The upgrade is a rollback. Reverting it installs `from` again. */
+    isBack?: true
+    /** `failed`: no more machines are upgraded until an operator resumes the upgrade. */
+    state: 'running' | 'paused' | 'failed' | 'done'
+    /**
+     * Why the upgrade waits or has failed; empty while it makes progress.
+     * @maxLength 1024
+     */
+    reason: string
+    /**
+     * When the upgrade began. In Unix milliseconds.
+     * @min 0
+     */
+    startedMs: number
+    /**
+     * The deadline for a rollback to `from`. In Unix milliseconds.
+     * @min 0
+     */
+    backUntilMs?: number
+    /** The names of the machines that lack the release. */
+    waiting: readonly string[]
+  }[]
   /** In the order in which they are upgraded. */
   machines: readonly UpgradeMachine[]
 }

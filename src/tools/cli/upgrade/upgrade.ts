@@ -6,7 +6,12 @@ import {
   imageNameFor,
   rootImageOf,
 } from '../../../base/machines/image-manifest.ts'
-import { describeUpgrade, describeUpgradeTurn } from '../../../base/machines/maintenance-text.ts'
+import {
+  describeEarlierUpgrade,
+  describeUpgrade,
+  describeUpgradeTurn,
+} from '../../../base/machines/maintenance-text.ts'
+import { rebootMsMax } from '../../../base/machines/status.ts'
 import type {
   ImagePlanResponse,
   UpgradeResponse,
@@ -112,7 +117,6 @@ async function upgradeImage(
 ): Promise<void> {
   const { environment, interval } = args
   const node = openNode(args)
-  environment.stderr(describeMissedMachines(await node.getUpgrade(), image.name))
   if (args.yes !== true) return showImagePlan(args, node, image, sha256)
   const { chunks, bytes } = await environment.openFile(path)
   const response = await node.startImageUpgrade(withProgress(args, chunks, bytes), {
@@ -144,7 +148,6 @@ async function upgradeBinaries(args: StartArguments, files: readonly CheckedFile
       size: files.map(({ size }) => size).join(),
     })
   if (machines.length > 0) {
-    environment.stderr(describeMissedMachines(await node.getUpgrade(), undefined))
     return args.yes === true
       ? follow(args, node, await upload(), args.block)
       : showBinaryPlan(args, plan)
@@ -156,25 +159,6 @@ async function upgradeBinaries(args: StartArguments, files: readonly CheckedFile
       ? `the cluster has stored ${what}`
       : `the cluster would store ${what}, and no node would restart\nnext: the same command with --yes`
   return printResult(args, plan, `${result}\n`)
-}
-
-/**
- * Returns a warning if the last image upgrade missed machines that were down. Normally they are upgraded when they
- * come back. A new upgrade of a different image, or of the binary (`image` is undefined), cancels that.
- */
-function describeMissedMachines(
-  { upgrade, machines }: UpgradeResponse,
-  image: string | undefined,
-): readonly string[] {
-  if (upgrade?.state !== 'done' || upgrade.image === undefined || upgrade.image === image) return []
-  const names = machines.flatMap(({ name, status, isUpgraded }) =>
-    status === 'ready' || isUpgraded ? [] : [name],
-  )
-  if (names.length === 0) return []
-  return [
-    `warning: the upgrade to the image ${upgrade.image} ${upgrade.to.version} has not reached ${names.join(', ')}, and this upgrade ends it`,
-    'next: bring these machines back first, or repeat that upgrade when they are back',
-  ]
 }
 
 interface NewImage {
@@ -317,7 +301,8 @@ const status = defineCommand({
   handler: async (args) => {
     const response = await openNode(args).getUpgrade()
     printStatus(args, response)
-    if (response.upgrade?.state === 'failed') args.setExitCode(1)
+    if ([response.upgrade, ...response.earlier].some((each) => each?.state === 'failed'))
+      args.setExitCode(1)
   },
 })
 
@@ -346,16 +331,29 @@ function printStatus(args: GlobalArguments & TableArguments, response: UpgradeRe
     printJson(environment, response)
     return
   }
-  const { upgrade, machines } = response
+  const { upgrade, earlier, machines } = response
   if (upgrade === null) {
     environment.stderr(['no upgrade yet', 'next: jangada cluster upgrade FILE --sha256 HASH'])
     return
   }
   printTable(args, columnsFor(response), machines)
-  environment.printLines(describeUpgrade(upgrade, environment.wallMs(), durationText))
+  environment.printLines([
+    ...describeUpgrade(upgrade, environment.wallMs(), durationText),
+    ...earlier.flatMap(describeEarlierUpgrade),
+  ])
 }
 
-/** Prints the table whenever it changes, until the upgrade ends. */
+function describeProgress({ upgrade, machines }: UpgradeResponse, nowMs: number): string[] {
+  if (upgrade === null) return []
+  const begun = machines.filter(({ isUpgraded, isCurrent }) => isUpgraded || isCurrent)
+  return [
+    ...describeUpgrade({ ...upgrade, reason: '' }, nowMs, durationText),
+    ...begun.map((row) => `${row.name} is ${describeUpgradeTurn(row, upgrade)}`),
+    ...(upgrade.reason === '' ? [] : [`  ${upgrade.reason}`]),
+  ]
+}
+
+/** Prints each change, and the table when the upgrade ends. */
 async function follow(
   args: GlobalArguments & TableArguments,
   node: NodeClient,
@@ -366,15 +364,14 @@ async function follow(
   const { monotonicMs, sleep, signal, stderr } = environment
   let response = first
   let answeredMs = monotonicMs()
-  let printed = ''
-  const print = (): void => {
-    const shown = JSON.stringify(response)
-    if (shown !== printed) printStatus(args, response)
-    printed = shown
-  }
+  let printed = new Set<string>()
+  // With an image, the node's own machine may be the one that reboots.
+  const limitMs = first.upgrade?.image === undefined ? silentMsMax : rebootMsMax
   while (response.upgrade?.state === 'running' && !signal.aborted) {
     if (!block) break
-    if (json !== true) print()
+    const lines = new Set(describeProgress(response, environment.wallMs()))
+    if (json !== true) environment.printLines([...lines.difference(printed)])
+    printed = lines
     await sleep(pollMs)
     try {
       const next = await node.getUpgrade()
@@ -384,14 +381,14 @@ async function follow(
       response = next
       answeredMs = monotonicMs()
     } catch (error) {
-      const isSilent = monotonicMs() - answeredMs >= silentMsMax
+      const isSilent = monotonicMs() - answeredMs >= limitMs
       if (signal.aborted) break
       if (!isJangadaError(error) || isSilent) throw error
     }
   }
   if (signal.aborted)
     stderr(['interrupted; the upgrade continues', 'next: jangada cluster upgrade status'])
-  else print()
+  else printStatus(args, response)
   if (response.upgrade?.state === 'failed') setExitCode(1)
 }
 

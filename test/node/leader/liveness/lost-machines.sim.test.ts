@@ -164,4 +164,17 @@ t.test('a node that exits in its turn of an upgrade gets the time of its trial',
   t.equal(await lostEvents(), '')
   await cluster.runFor(20_000)
   t.match(await lostEvents(), target.name)
+
+  target.start()
+  await cluster.runFor(5000)
+  const before = await lostEvents()
+  const complete = { ...upgrade, state: 'done', intervalMs: 0 } as const
+  await write(cluster, upgrades.put({ ...complete, absent: [] }, 'current'))
+  target.crash()
+  await cluster.runFor(trialMs)
+  t.not(
+    await lostEvents(),
+    before,
+    'a machine that has caught up with an upgrade gets no more time',
+  )
 })

@@ -5,7 +5,7 @@ import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId } from '../../../../src/base/ids.ts'
 import { alertOf } from '../../../../src/core/alerts/evaluate.ts'
 import { checkMachine } from '../../../../src/core/conditions/checks/machine.ts'
-import { alerts, events, receivers } from '../../../../src/core/records/keyspace.ts'
+import { alerts, events, reboots, receivers } from '../../../../src/core/records/keyspace.ts'
 import { inspectCall } from '../../../../src/node/agent/status/inspection.ts'
 import type { ChecksResponse } from '../../../../src/node/api/cluster/checks.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
@@ -21,6 +21,7 @@ import {
 } from '../../../node/api/fixture.ts'
 import { healthyInspection } from '../../../support/inspection.ts'
 import { makeTestCluster, pipedTerminal, testEnvironment } from '../fixture.ts'
+import { startReboot } from '../../../../src/core/upgrade/reboot.ts'
 
 const quorum: ApiContext['quorum'] = async () => ({
   leader: 1,
@@ -55,6 +56,15 @@ t.test('warnings alone give the exit code 0', async (t) => {
 checked 2 machines: 0 errors, 1 warning
 `,
   })
+})
+
+t.test('a rolling reboot is a finding once it has stopped', async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { quorum })
+  const reboot = startReboot({ reboot: undefined, upgrades: [], lost: [] }, [ids.n2], 1)
+  node.store.put(reboots.put(reboot, 'current'))
+  t.notMatch((await jangada('doctor')).out, 'reboot')
+  node.store.put(reboots.put({ ...reboot, state: 'failed' }, 'current'))
+  t.match((await jangada('doctor')).out, 'jangada machine reboot --resume')
 })
 
 t.test('the findings of 1,000 machines fit on a screen', async (t) => {

@@ -1,5 +1,6 @@
 /** The page of the last upgrade and the last rolling reboot. Both give each machine a turn. */
 import {
+  describeEarlierUpgrade,
   describeReboot,
   describeUpgrade,
   describeUpgradeTurn,
@@ -37,8 +38,8 @@ const healthOfRebootTurn = {
 /** Says no more than the public `/status`. */
 export function countFailedMaintenance(source: PageSource): number {
   if (visibilityFor(source) !== 'full') return 0
-  const { upgrade, reboot } = source.live.maintenance
-  return [upgrade, reboot].filter((each) => each?.state === 'failed').length
+  const { upgrades = [], reboot } = source.live.maintenance
+  return [...upgrades, reboot].filter((each) => each?.state === 'failed').length
 }
 
 export function upgradePage(source: PageSource): Page {
@@ -59,11 +60,12 @@ const hoursText = (ms: number): string => `up to ${Math.ceil(ms / 3_600_000)} h`
 
 function upgradeItem(
   source: PageSource,
-  { upgrade, machines }: UpgradeResponse,
+  { upgrade, earlier, machines }: UpgradeResponse,
 ): MaintenanceItem | null {
   if (upgrade === null) return null
   const health = healthOfState[upgrade.state]
   const [summary = '', ...notes] = describeUpgrade(upgrade, source.nowMs, hoursText)
+  notes.push(...earlier.flatMap(describeEarlierUpgrade))
   const turns = machines.map((machine): TurnItem => {
     const { id, name, version, isUpgraded, isCurrent } = machine
     const untilUpgraded = isCurrent ? health : 'off'
