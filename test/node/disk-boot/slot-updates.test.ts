@@ -86,9 +86,7 @@ function makeMachine() {
       machineArguments: () => [],
       binary: async () => nodeBinary(utf8(binary)),
       isOnTrial: async () => binary === cluster.binaryOnTrial,
-      onStored: () => {
-        cluster.hasBootSlot = true
-      },
+      onStored: () => void Object.assign(cluster, { hasBootSlot: true }),
       clock: systemClock(),
       log: collectWarnings(warnings),
       signal: new AbortController().signal,

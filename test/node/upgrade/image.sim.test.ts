@@ -510,7 +510,10 @@ t.test(
 )
 
 t.test('of two uploads that end together, the refused one changes nothing', async (t) => {
-  const cluster = await startCluster({ seed: 42, size: 4, netbooted: [3] })
+  const prepare = ({ machines: all }: SimulatedCluster): void => {
+    all[1]!.bootBinary = filled(9)
+  }
+  const cluster = await startCluster({ seed: 42, size: 4, netbooted: [3], prepare })
   const { archive, sha256 } = imageWith(3)
   const { server, core } = cluster.machines[1]!.process!
   // This node has passed all checks when the other upgrade begins.

@@ -144,14 +144,14 @@ t.test(
   },
 )
 
-t.test('a node that exits in its turn of an upgrade gets the time of its trial', async (t) => {
+async function crashInUpgrade(state: 'paused' | 'done') {
   const { cluster, target, lostEvents } = await startSettledCluster()
   const release = { sha256: 'a'.repeat(64), version: '1', featureLevel: 1 }
   const upgrade = {
     v: 1,
     from: release,
     to: release,
-    state: 'paused',
+    state,
     reason: '',
     attempt: 1,
     machine: target.id,
@@ -160,21 +160,19 @@ t.test('a node that exits in its turn of an upgrade gets the time of its trial',
   } as const
   await write(cluster, upgrades.put({ ...upgrade, absent: [], intervalMs: 0 }, 'current'))
   target.crash()
+  return { cluster, target, lostEvents }
+}
+
+t.test('a node that exits in its turn of an upgrade gets the time of its trial', async (t) => {
+  const { cluster, target, lostEvents } = await crashInUpgrade('paused')
   await cluster.runFor(trialMs + 5000)
   t.equal(await lostEvents(), '')
   await cluster.runFor(20_000)
   t.match(await lostEvents(), target.name)
+})
 
-  target.start()
-  await cluster.runFor(5000)
-  const before = await lostEvents()
-  const complete = { ...upgrade, state: 'done', intervalMs: 0 } as const
-  await write(cluster, upgrades.put({ ...complete, absent: [] }, 'current'))
-  target.crash()
-  await cluster.runFor(trialMs)
-  t.not(
-    await lostEvents(),
-    before,
-    'a machine that has caught up with an upgrade gets no more time',
-  )
+t.test('a node that has caught up with a complete upgrade gets no such time', async (t) => {
+  const { cluster, target, lostEvents } = await crashInUpgrade('done')
+  await cluster.runFor(15_000)
+  t.match(await lostEvents(), target.name)
 })
