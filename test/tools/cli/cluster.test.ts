@@ -337,7 +337,7 @@ t.test('daemon gets the options of the command line', async (t) => {
   t.same(up?.dockerSocket, '/var/run/docker.sock')
   const line =
     'daemon --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
-    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart --volume-pool /p --volume-pool-room 2G'
+    '--docker-socket /d --socket /x --log-level debug --no-engine-restart --volume-pool /p --volume-pool-room 2G'
   t.equal((await jangada('daemon --volume-pool-room 20', env)).code, 2)
   t.equal((await jangada(line, env)).code, 0)
   t.match(up, {
@@ -350,7 +350,7 @@ t.test('daemon gets the options of the command line', async (t) => {
     socketPath: '/x',
     logLevel: 'debug',
     allowsEngineRestart: false,
-    ports: { plain: 7380, api: 17381 },
+    ports: { plain: 7380, api: 7381 },
   })
   t.equal(await up?.join?.readToken(), token)
   const linkOptions = (count: number) =>

@@ -2,9 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import type { MachineConfig } from '../../../daemon/config.ts'
 import { absolutePathOf, type GlobalArguments, usageError } from '../command.ts'
-import { text, wholeNumber } from '../options.ts'
-
-const port = { hidden: true, ...wholeNumber('', 1, 65_535) } as const
+import { text } from '../options.ts'
 
 export const stateDirectoryOption = text(
   'State directory, not shared with other programs (default /var/lib/jangada)',
@@ -16,9 +14,6 @@ export const machineOptions = {
   address: text(
     'IPv4 address at which other machines reach this one (default: from the routing table)',
   ),
-  'port-http': port,
-  'port-api': port,
-  'port-peer': port,
 } as const
 
 /** A machine name has the form of a host name, so that tables, files and addresses can contain it. */
@@ -54,11 +49,7 @@ export function machineConfig(
     stateDirectory: absolutePathOf(args, 'state-dir') ?? stateDirectory,
     name,
     address,
-    ports: {
-      plain: args['port-http'] ?? ports.plain,
-      api: args['port-api'] ?? ports.api,
-      peer: args['port-peer'] ?? ports.peer,
-    },
+    ports,
   }
 }
 

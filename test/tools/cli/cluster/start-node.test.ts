@@ -54,3 +54,8 @@ t.test('the admin token is printed even if the node does not start', async (t) =
     err: /still waiting.*has not reached the cluster.*journalctl -u jangada/s,
   })
 })
+
+t.test('init takes no port that the service would not use', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  t.has(await jangada('init --port-api 17381', withService), { code: 2 })
+})
