@@ -10,7 +10,7 @@ import { hasFinished, isLaunched, isUp, type Replica, unitNameOf } from './repli
 import { findSetbacks, isReadyFor, standingFailure, steadyMs, type TimedReplica } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 import { progressOf } from './progress.ts'
-import { serviceOf } from '../../base/units/services.ts'
+import { isStuck, serviceOf } from '../../base/units/services.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
 
@@ -108,14 +108,26 @@ function withDetails(
   const progress = progressOf(status, service.status, wallMs, rules?.update?.delayMs ?? 0)
   const dependsOn = new Set(rules?.startConditions.map(({ unit }) => serviceOf(unit)))
   dependsOn.delete(service.name)
-  const lostMachine =
-    waitsFor?.kind === 'machine' && units.of(waitsFor.unit)[0]?.lostMachines.toSorted()[0]
   return {
     ...status,
-    ...(lostMachine && { waitsFor: { ...waitsFor, lostMachine } }),
+    ...(waitsFor && { waitsFor: withUnitFacts(waitsFor, status, units.of(waitsFor.unit)[0]) }),
     ...(progress && { progress }),
     ...(dependsOn.size > 0 && { dependsOn: [...dependsOn].slice(0, dependenciesMax) }),
   }
+}
+
+function withUnitFacts(
+  { isOldServing: _earlier, ...wait }: Wait,
+  status: ServiceStatus,
+  unit: UnitSituation | undefined,
+): Wait {
+  const lostMachine = wait.kind === 'machine' && unit?.lostMachines.toSorted()[0]
+  const isOldServing =
+    isStuck(status) &&
+    unit?.copies.some(
+      ({ machine, state }) => (wait.machine ?? machine) === machine && state?.oldRun?.isReady,
+    )
+  return { ...wait, ...(lostMachine && { lostMachine }), ...(isOldServing && { isOldServing }) }
 }
 
 type Judgement = Pick<ServiceStatus, 'phase' | 'waitsFor'>
@@ -261,7 +273,9 @@ export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait 
   return { ...wait, isProblem }
 }
 
-type Cause = DependencyWait & { readonly kind: Exclude<Wait['kind'], 'stop' | 'rollout'> }
+interface Cause extends DependencyWait, Pick<Wait, 'isMachineFault'> {
+  readonly kind: Exclude<Wait['kind'], 'stop' | 'rollout'>
+}
 
 function waitFor(
   { unit, machine, pointer }: Replica,
@@ -281,6 +295,8 @@ function causeOf(
 ): Cause {
   const { condition, change, unit, rules } = replica
   if (change === undefined) {
+    if (condition.kind === 'failed' && condition.isMachineFault)
+      return { kind: 'failure', reason: condition.reason, needsUser: true, isMachineFault: true }
     const failure = failureOf(replica)
     if (failure !== undefined) return { kind: 'failure', reason: failure, needsUser: true }
     if (condition.kind === 'unplaced')

@@ -138,6 +138,10 @@ export const serviceStatusSchema = Type.Object({
       awaited: Type.Optional(text),
       /** Only for `machine`: the lost machine on which the unit is placed. */
       lostMachine: Type.Optional(hexId),
+      /** Only for `failure`: it says nothing about the file. */
+      isMachineFault: Type.Optional(Type.Literal(true)),
+      /** Only while `paused` or `blocked`: the unit's old container still serves. */
+      isOldServing: Type.Optional(Type.Literal(true)),
       /** It may quote a command line or the output of a container. */
       reason: text,
     }),

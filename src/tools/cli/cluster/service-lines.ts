@@ -28,7 +28,7 @@ export function serviceCounts(services: readonly ServiceRow[]): string[][] {
 export const serviceProblems = (services: readonly ServiceRow[], nowMs: number): string[] =>
   services
     .filter((service) => isStuck(service) || isStalled(service))
-    .flatMap((service) => [stateText(service, nowMs), `  next: ${nextStepOf(service)}`])
+    .flatMap((service) => [stateText(service, nowMs), ...(service.waitsFor?.isOldServing ? ['  the old container still serves'] : []), `  next: ${nextStepOf(service)}`])
 
 export const servicesInProgress = (services: readonly ServiceRow[], nowMs: number): string[] =>
   services
@@ -51,6 +51,7 @@ function stateText(service: ServiceRow, nowMs: number): string {
 }
 
 function nextStepOf({ name, project, phase, waitsFor }: ServiceRow): string {
+  if (waitsFor?.isMachineFault) return 'the fault is on its machine: jangada doctor'
   let look = `jangada ps ${name}`
   if (waitsFor?.unit !== undefined) {
     const command = waitsFor.kind === 'machine' ? 'why' : 'status'

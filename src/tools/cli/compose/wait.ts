@@ -15,7 +15,6 @@ import { type ProjectArguments, readState } from './project.ts'
 import { printContainers, statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
 import { nameInProject } from '../../../base/units/projects.ts'
-import { hasFailed, isWaitingFor, startFaultOf, waitsForRestart } from '../../../base/units/run.ts'
 import { outageLines } from '../network/hosts.ts'
 import type { HostRow } from '../../../node/api/network/hosts.ts'
 
@@ -215,11 +214,9 @@ function progressLines(
   if (counts.wanted > containerLinesMax)
     return [`${service}: ${counts.updated} of ${counts.wanted} updated, ${counts.ready} ready`]
   const rows = units.filter((row) => row.service === service && row.desired === 'launched')
-  // Until the leader has seen the request, a failure is that of the run which the request replaces.
-  const isUnseen = phase === 'progressing' && waitsFor === undefined
+  // Until the leader has seen the request, the rows describe the runs which the request replaces.
+  if (phase === 'progressing' && waitsFor === undefined) return []
   return rows.flatMap((row) => {
-    if (isUnseen && (hasFailed(row) || waitsForRestart(row) || isWaitingFor(row, 'crash-pause')))
-      return []
     const hasCopies = rows.some((other) => other !== row && other.name === row.name)
     const where = hasCopies && row.machineName !== null ? ` on ${row.machineName}` : ''
     return row.isOutdated ? [] : `${containerNameOf(row.name)}${where}: ${statusText(row)}`
@@ -241,13 +238,10 @@ async function failureLines(
   if (verdict === 'rolled-back') return ['next: jangada compose logs']
   if (verdict === 'stopped') return [`${service}: another command has stopped it`]
   const { waitsFor } = { ...state.services.find((each) => each.service === service) }
-  const { unit, machine, reason = 'unknown' } = { ...waitsFor }
+  const { unit, machine, isMachineFault, reason = 'unknown' } = { ...waitsFor }
   if (verdict === 'no-machine') return noMachineLines(node, state, unit ?? '')
   const where = state.units.find((row) => row.machine === machine)?.machineName
   const name = unit === undefined ? service : containerNameOf(unit) + (where ? ` on ${where}` : '')
-  const isMachineFault = state.units.some(
-    (row) => row.name === unit && startFaultOf(row) === 'machine',
-  )
   const back = state.number > 1 ? '; to go back: jangada compose rollback' : ''
   return [
     `${name} ${failureTexts[verdict]}: ${reason}`,
