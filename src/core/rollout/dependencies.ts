@@ -4,11 +4,11 @@
  * machine without a leader, as after a reboot.
  */
 import type { StartCondition } from '../../base/units/placement-rules.ts'
-import { serviceOf } from '../../base/units/services.ts'
+import { replicaNames, serviceOf } from '../../base/units/services.ts'
 import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import { conditionWait } from '../../base/units/waits.ts'
 import { isLaunched, isServing, isUp, type Replica, unitNameOf } from './replicas.ts'
-import type { RolloutRules } from './types.ts'
+import type { RolloutRules, ServiceSituation } from './types.ts'
 
 export interface DependencyWait {
   /** For example `waits until db@1.service is healthy`. */
@@ -23,12 +23,16 @@ export type Purpose = 'update' | 'start' | 'serve'
 
 export type DependencyWaitOf = Dependencies['waitOf']
 
+type ServiceRequest = Pick<ServiceSituation, 'record' | 'status'>
+
 /** Checks conditions against one state of the cluster, and caches each result. */
 export class Dependencies {
   readonly #replicasOf: (service: string) => Rows<Replica>
+  readonly #requestOf: (service: string) => ServiceRequest
   readonly #results = new Map<string, DependencyWait | undefined>()
 
-  constructor(replicasOf: (service: string) => Rows<Replica>) {
+  constructor(replicasOf: (service: string) => Rows<Replica>, requestOf: (service: string) => ServiceRequest) {
+    this.#requestOf = requestOf
     this.#replicasOf = replicasOf
   }
 
@@ -60,7 +64,7 @@ export class Dependencies {
     }
     const others = name === service ? all : only(name, all)
     if (others.where(isLaunched).length === 0)
-      return { reason: `needs ${name}, which is not launched`, needsUser: true }
+      return launchWait(name, kind, this.#requestOf(service))
     const isRolling =
       others.where(isNewInTurn).length > 0 && others.where(servesOutdated).length > 0
     if (purpose === 'start' && kind !== 'completed' && isRolling) return undefined
@@ -75,6 +79,15 @@ export class Dependencies {
     }
     return undefined
   }
+}
+
+/** A request reaches each service in its own step, so a dependency may be about to be launched. */
+function launchWait(name: string, kind: StartCondition['kind'], { record, status }: ServiceRequest): DependencyWait {
+  const isRequested = record?.kind === 'counted' && record.desired === 'launched' && record.request !== status?.applied
+  const [awaited] = isRequested && record.name === name ? replicaNames(name, record.replicas) : []
+  if (awaited === undefined)
+    return { reason: `needs ${name}, which is not launched`, needsUser: true }
+  return { reason: conditionWait(awaited, kind).message, awaited, needsUser: false }
 }
 
 function only(unit: string, replicas: Rows<Replica>): Rows<Replica> {

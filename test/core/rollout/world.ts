@@ -315,7 +315,7 @@ export class World {
         service: this.#situation(name),
         memory: this.memoryOf(name),
         siblings,
-        dependencies: new Dependencies(replicasOfService),
+        dependencies: new Dependencies(replicasOfService, (each) => this.#situation(each)),
         nowMs: this.#nowMs,
         wallMs: 0,
       }),

@@ -255,7 +255,7 @@ export class RolloutController {
       service,
       memory,
       siblings,
-      dependencies: new Dependencies(replicasOfOther),
+      dependencies: new Dependencies(replicasOfOther, (other) => readSituation(this.#model, other)),
       nowMs: clock.monotonicMs(),
       wallMs: clock.wallMs(),
     })

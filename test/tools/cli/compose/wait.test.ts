@@ -3,6 +3,8 @@ import { Progress, type WaitArguments } from '../../../../src/tools/cli/compose/
 import { ids, putUnitState } from '../../../node/api/fixture.ts'
 import { passTime } from '../fixture.ts'
 import { db, setUpShop } from './shop.ts'
+import { revision } from '../../../../src/base/ids.ts'
+import { units } from '../../../../src/core/records/keyspace.ts'
 
 function printedFor(states: readonly string[]): string[] {
   const printed: string[] = []
@@ -39,4 +41,16 @@ t.test('an update that its machine blocks while the old container serves', async
   const { err } = await compose('up')
   t.notMatch(err, /^shop-db-1: .*no room/m, 'the progress leaves out the earlier try')
   t.match(err, 'jangada doctor')
+})
+
+t.test('a unit waits for a dependency that the same request launches', async (t) => {
+  const { compose, write, node } = await setUpShop(t)
+  write(db, 'app: {image: "app:1", depends_on: [db]}')
+  const fromRevision = revision(node.store.store.revision + 1)
+  for (const line of ['up', 'stop', 'start']) await compose(line)
+  const changes = node.store.store.history(fromRevision, units.range.key, units.range.rangeEnd)
+  const holds = (changes.kind === 'history' ? changes.batches : [])
+    .flatMap(({ events }) => events)
+    .flatMap((event) => (event.kind === 'put' && units.read(event.item)?.value.hold) || [])
+  t.same([...new Set(holds.map(({ awaited }) => awaited))], ['shop-db@1.service'])
 })
