@@ -280,6 +280,12 @@ t.test('"events" refuses a name that has neither a meaning nor events', async (t
     t.has(await jangada(`events --unit ${rest}`), { code: 0 }, rest)
 })
 
+t.test('a change of an unknown unit suggests the service of a project', async (t) => {
+  const { jangada } = await setUp(t)
+  for (const line of ['stop', 'unload', 'destroy', 'alert silence --reason a --unit'])
+    t.match(await jangada(`${line} web`), { code: 1, err: 'shop-web' }, line)
+})
+
 t.test('a service that has left its project is not suggested, and keeps its events', async (t) => {
   const { jangada, compose, write, report } = await setUp(t)
   report('shop-web@1.service')

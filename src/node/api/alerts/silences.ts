@@ -34,7 +34,6 @@ import { type SilenceRow, silenceRowSchema, silencesResponseSchema } from './res
 import { badRequest } from '../errors.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { templateOfJob } from '../../../base/units/jobs.ts'
-import { nearestWord } from '../../../base/text/nearest.ts'
 
 /** The leader compares each problem with the silences. Those of drains do not count: a machine has at most one. */
 const silencesMax = 100
@@ -151,10 +150,8 @@ async function requireKnownUnit(context: ApiContext, unit: string): Promise<void
     ...(await listRecords(store, alerts, 'local')).map(({ value }) => value.unit),
   ]
   if (names.includes(unit)) return
-  const nearest = nearestWord(unit, [...new Set(names)])
-  const guess = nearest === undefined ? '' : `did you mean ${nearest}? `
   throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${unit} does not exist`, {
-    hint: `${guess}"jangada ps --all" lists the names`,
+    hint: 'to list the names: jangada ps --all',
   })
 }
 

@@ -6,7 +6,8 @@ import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { completes, duration, tableOptions, text, word } from '../options.ts'
 import { type Column, printResult, printList } from '../output.ts'
-import { translateNames } from '../units/unit-names.ts'
+import { translateNames, withNearestName } from '../units/unit-names.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 
 const shortIdOf = ({ id }: SilenceRow): string => id.slice(0, shortIdDigits)
 
@@ -41,13 +42,16 @@ const add = defineCommand({
       service: 'silence',
       mayBeGone: true,
     })
-    const silence = await node.addSilence({
+    const request = {
       durationMs: args.for,
       reason,
       ...(rule !== undefined && { rule }),
       ...(machine !== undefined && { machine }),
       ...(project !== undefined && { project }),
       ...(unit !== undefined && { unit }),
+    }
+    const silence = await node.addSilence(request).catch(async (error: unknown) => {
+      throw unit !== undefined && isJangadaError(error) ? await withNearestName(node, unit, error) : error
     })
     printResult(args, silence, [
       `Alerts with ${matchersText(silence)} are silenced for ${durationText(silence.leftMs)}`,

@@ -10,6 +10,7 @@ import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
 import type { UnitArgument } from '../units/unit-arguments.ts'
 import { waitForUnits } from './wait-for-units.ts'
+import { withNearestName } from '../units/unit-names.ts'
 
 export interface ChangedUnits {
   readonly done: readonly UnitChangeResponse[]
@@ -32,6 +33,10 @@ export async function changeUnits(
     name,
     error: explain(JangadaError.fromBody(error as ErrorBody), name),
   }))
+  // One suggestion is enough, and each compares all names. The name in a submission may mean a file.
+  const unknown = failed.find(({ error }) => error.code === 'JGD_UNIT_UNKNOWN')
+  if (unknown !== undefined && action !== 'submit')
+    unknown.error = await withNearestName(node, unknown.name, unknown.error)
   if (units.length === 1 && failed[0] !== undefined) throw failed[0].error
   return { done: response.units, failed }
 }

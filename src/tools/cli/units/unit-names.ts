@@ -107,6 +107,16 @@ export async function requireExistingName(node: NodeClient, word: string): Promi
     throw unknownNameError(word, known.nearestTo(shortNameOf(word)))
 }
 
+/** If `error` says that `unit` does not exist, adds the name that was probably meant. */
+export async function withNearestName(node: NodeClient, unit: string, error: JangadaError): Promise<JangadaError> {
+  if (error.code !== 'JGD_UNIT_UNKNOWN') return error
+  const word = shortNameOf(unit)
+  // The command may have changed other units, and must report that even if the node is gone.
+  const names = await readKnownNames(node, true).catch(() => undefined)
+  const nearest = names?.known.nearestTo(word) ?? word
+  return nearest === word ? error : unknownNameError(unit, nearest)
+}
+
 function unknownNameError(word: string, nearest: string | undefined): JangadaError {
   const start = nearest === undefined ? 'to' : `did you mean ${nearest}? To`
   return new JangadaError('JGD_UNIT_UNKNOWN', `unit ${withServiceSuffix(word)} does not exist`, {
