@@ -46,6 +46,7 @@ import {
 } from '../../base/concurrency/parts.ts'
 import { prefixOfPattern } from '../../base/text/prefixes.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
+import { listNames } from '../../base/text/text.ts'
 
 export interface Permissions {
   /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
@@ -353,6 +354,10 @@ const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automou
 
 export const unitNamesIn = (text: string): readonly string[] => text.match(unitNamePattern) ?? []
 
+/** A list of `all` would tell how many units the caller may not see. */
+const withOwnList = (text: string, all: readonly string[], own: readonly string[]): string =>
+  own.length === all.length ? text : text.replace(listNames(all), `${listNames(own)} and others`)
+
 /** The returned functions look up unit names in `units`. If a named unit exists, `units` must have its record. */
 function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord>): UnitVisibility {
   const isVisible = (name: string): boolean => {
@@ -365,10 +370,12 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
   const visibleEvents = <E extends EventText>(events: readonly E[]): readonly E[] =>
     events.flatMap((event) => {
-      const own = [...new Set(unitsOfEvent(event))].filter(isVisible)
+      const all = [...new Set(unitsOfEvent(event))]
+      const own = all.filter(isVisible)
       const [unit] = own
       if (unit === undefined) return []
-      return [{ ...event, unit, units: own, message: redactOthers(event.message) }]
+      const message = redactOthers(withOwnList(event.message, all, own))
+      return [{ ...event, unit, units: own, message }]
     })
   return { isVisible, redactOthers, visibleEvents }
 }

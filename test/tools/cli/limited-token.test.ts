@@ -150,3 +150,18 @@ t.test('names and their candidates reveal nothing of another project', async (t)
   t.match((await shop.jangada('service autoscale show vault')).err, 'vault-db')
   t.notMatch((await shop.jangada('service autoscale show vault', ci)).err, 'vault-db')
 })
+
+t.test('a token for one instance sees it, and cannot count the others', async (t) => {
+  const cluster = await makeTestCluster(t)
+  const { jangada, node } = cluster
+  simulateAgents(t, node)
+  await node.ask('PUT', '/v1/units/web@.service', { file: unitFile() })
+  await jangada('start web@{1..9}')
+  const one = await withToken(cluster, { scope: 'read', units: ['web@9.service'] })
+  t.match((await jangada('ps', one)).out, /^web +ready +1\/1 /m)
+  t.match((await jangada('ps web-9', one)).out, /^web-9 +running/m)
+  t.match((await jangada('status', one)).out, /^units +1 of 1 /m)
+  const { out } = await jangada('events --fields message', one)
+  t.match(out, 'web@9')
+  t.notMatch(out, /[0-8]|another unit/)
+})

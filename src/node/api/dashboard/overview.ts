@@ -84,7 +84,8 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
       const service = live.model.services.get(name)
       const status = live.model.statuses.get(name)
       const isJudged = status !== undefined || service?.value.kind === 'counted'
-      if (!isJudged) return undefined
+      // The verdict would tell a viewer of some instances about the others.
+      if (!isJudged || !hasAccess(permissions, name)) return undefined
       return markScheduled(serviceRow(name, service, status?.value), live.schedules)
     },
     maySeeService: (name) => unitIndex.services.has(name) || maySee({ name, record: undefined }),

@@ -15,6 +15,11 @@ import type { RecordReader } from '../../cluster-state/record-access.ts'
 import type { HistoryRow, ServiceRow } from './response-schemas.ts'
 import type { VisibleRecords } from '../../workloads/permissions.ts'
 import { withoutInstance } from '../../../base/text/prefixes.ts'
+import { groupYielding } from '../../../base/concurrency/parts.ts'
+import { hasCompleted, hasHealthyContainer, isActiveAndHealthy } from '../../../base/units/run.ts'
+import { isStuck, serviceOf } from '../../../base/units/services.ts'
+import type { UnitRow } from '../response-schemas.ts'
+import { unitRowsYielding } from '../rows.ts'
 
 const noUnits = { wanted: 0, updated: 0, ready: 0 }
 
@@ -76,13 +81,40 @@ export function serviceRow(
 export const publicServiceRow = ({ registryDigest: _digest, ...row }: ServiceRow): ServiceRow =>
   row.waitsFor === undefined ? row : { ...row, waitsFor: { ...row.waitsFor, reason: '' } }
 
-/** The rows that a limited caller may see, without the names of other units. */
+/** The units that a limited caller may see, by service. */
+export function* ownUnitsYielding({ visible }: VisibleRecords): Generator<undefined, ReadonlyMap<string, readonly UnitRow[]>> {
+  return yield* groupYielding(yield* unitRowsYielding(visible), ({ name }) => serviceOf(name))
+}
+
+/** The service as if it had only `units`. Its own counts and phase would tell about the others. */
+function narrowedRow({ name, phase, waitsFor, lastRestart }: ServiceRow, units: readonly UnitRow[]): ServiceRow {
+  const launched = units.filter(({ desired }) => desired === 'launched')
+  const countOf = (matches: (row: UnitRow) => boolean): number =>
+    new Set(launched.filter(matches).map((row) => row.name)).size
+  const counts = {
+    wanted: countOf(() => true),
+    updated: countOf((row) => row.isOutdated !== true),
+    ready: countOf((row) => hasHealthyContainer(row) || isActiveAndHealthy(row) || hasCompleted(row)),
+  }
+  const row = { name, counts, ...(lastRestart && { lastRestart }) }
+  if (waitsFor && units.some((each) => each.name === waitsFor.unit)) return { ...row, phase, waitsFor }
+  if (counts.wanted === 0) return { ...row, phase: 'stopped' }
+  if (Math.min(counts.ready, counts.updated) === counts.wanted) return { ...row, phase: 'ready' }
+  return { ...row, phase: isStuck({ phase }) ? phase : 'progressing' }
+}
+
+/** The rows that a limited caller may see, without the names of other units. `ownUnits` matters only for services that are not visible. */
 export const visibleServiceRows = (
   rows: readonly ServiceRow[],
   { isVisible, redactOthers }: Pick<VisibleRecords, 'isVisible' | 'redactOthers'>,
+  ownUnits: ReadonlyMap<string, readonly UnitRow[]>,
 ): ServiceRow[] =>
   rows
-    .filter(({ name }) => isVisible(name))
+    .flatMap((row) => {
+      if (isVisible(row.name)) return row
+      const units = ownUnits.get(row.name)
+      return units === undefined ? [] : narrowedRow(row, units)
+    })
     .map(({ waitsFor, lastRestart, ...row }) => ({
       ...row,
       ...(waitsFor &&

@@ -11,12 +11,7 @@ import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
 import { boolean, unitPrefixes } from '../fields.ts'
 import { readScheduleRow } from '../jobs/schedules.ts'
-import {
-  hasAccess,
-  type Permissions,
-  readUnitVisibility,
-  selectionFor,
-} from '../../workloads/permissions.ts'
+import { hasAccess, type Permissions, readUnitVisibility, selectionFor, readVisibleRecords } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -34,19 +29,13 @@ import {
   type ServicesResponse,
 } from './response-schemas.ts'
 import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
-import {
-  historyRow,
-  publicServiceRow,
-  readSchedulesFor,
-  readServiceRows,
-  scheduleOf,
-  visibleServiceRows,
-} from './rows.ts'
+import { historyRow, publicServiceRow, readSchedulesFor, readServiceRows, scheduleOf, visibleServiceRows, ownUnitsYielding } from './rows.ts'
 import { namesRoute } from './names.ts'
 import { withUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { replyWithRows } from '../long-json.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
@@ -174,7 +163,11 @@ async function visibleRows(
     waitsFor?.unit ?? name,
     lastRestart?.unit ?? name,
   ])
-  const visible = visibleServiceRows(rows, await readUnitVisibility(store, permissions, names))
+  const visibility = await readUnitVisibility(store, permissions, names)
+  const ownUnits = rows.every(({ name }) => visibility.isVisible(name))
+    ? new Map()
+    : await new TimeSlices(context.clock).runToEnd(ownUnitsYielding(await readVisibleRecords(context, permissions)))
+  const visible = visibleServiceRows(rows, visibility, ownUnits)
   return permissions.hasOnlyMonitorScope ? visible.map(publicServiceRow) : visible
 }
 

@@ -20,7 +20,7 @@ import { type Permissions, selectionFor, visibleToYielding } from '../../workloa
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
-import { visibleServiceRows } from '../services/rows.ts'
+import { visibleServiceRows, ownUnitsYielding } from '../services/rows.ts'
 import { boolean, redactQuery } from '../fields.ts'
 import { setNewest } from '../../../base/collections/set-newest.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -175,11 +175,14 @@ async function renderStatusFor(
   const visibility = await new TimeSlices(clock).runToEnd(
     visibleToYielding(permissions, snapshot.records),
   )
+  const ownUnits = snapshot.services.every(({ name }) => visibility.isVisible(name))
+    ? new Map()
+    : await new TimeSlices(clock).runToEnd(ownUnitsYielding(visibility))
   const filtered = {
     ...snapshot,
     records: visibility.visible,
     backups: [],
-    services: visibleServiceRows(snapshot.services, visibility),
+    services: visibleServiceRows(snapshot.services, visibility, ownUnits),
     events: visibility.visibleEvents(snapshot.events),
   }
   return text.filteredJson(filtered, audience)

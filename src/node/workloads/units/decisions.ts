@@ -657,8 +657,9 @@ export async function decideRestart(
 }
 
 export function restartEvent(context: StoreContext, names: readonly string[]): Operation {
-  const message = `a restart was requested for ${listNames(names)}`
   const about = { unit: names[0] ?? '', units: names.slice(0, eventUnitsMax) }
+  const more = names.length > eventUnitsMax ? 'at least ' : ''
+  const message = `a restart was requested for ${more}${listNames(about.units)}`
   return putEvent(context, { kind: 'unit.restarted', severity: 'info', message, ...about })
 }
 
