@@ -219,6 +219,7 @@ function createApiContext(context: PartContext, parts: Parts, agent: Agent): Api
     entropy,
     log,
     acme,
+    bootId: context.bootId,
     machineName: agentPorts.facts.name,
     version: agentPorts.facts.version,
     ...(program && { program }),

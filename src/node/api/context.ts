@@ -55,6 +55,8 @@ export interface ApiContext {
   readonly machineId: MachineId
   /** This machine's name. */
   readonly machineName: string
+  /** The id of this machine's current boot. Absent only in tests. */
+  readonly bootId?: string
   /** The port of the TLS listener. Absent only in tests. */
   readonly apiPort?: number
   /** The version of the program, for example `0.1.0`. */

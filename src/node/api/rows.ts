@@ -335,13 +335,13 @@ export function* fleetCurrentStatesYielding(
 }
 
 function scheduledState(
-  { machines, states }: ClusterRecords,
+  records: ClusterRecords,
   placement: Stored<PlacementRecord> | undefined,
 ): FleetCurrentState {
   if (placement === undefined) return { state: 'inactive' }
   const { machine, desired, unit } = placement.value
-  const reportedState = states.get(`${machine}/${unit}`)
-  const isReported = machines.get(machine)?.status === 'ready' && reportedState !== undefined
+  const reportedState = reportedStateOf(records, machine, unit)
+  const isReported = isReady(records, machine) && reportedState !== undefined
   if (!isReported || reportedState.generation !== generationOf(placement))
     return { state: 'inactive', machine }
   const isRunning = isUnderWay(reportedState)
@@ -367,6 +367,7 @@ function* unplacedYielding(records: ClusterRecords): Generator<undefined, Unplac
   const unknownStates: UnitStateRecord[] = []
   yield* forEachYielding(records.states, ([key, state]) => {
     if (keysWithRows.has(key) || !isReady(records, state.machine)) return
+    if (state.machine === records.rebooted) return
     if (isUnderWay(state)) {
       running.push(state)
       keysWithRows.add(key)
@@ -388,7 +389,7 @@ function stoppingRow(records: ClusterRecords, unit: UnitRecord, machine: string)
   if (!isReady(records, machine)) {
     return { ...common, ...lostFields, message: lostMessage }
   }
-  const state = records.states.get(`${machine}/${name}`)
+  const state = reportedStateOf(records, machine, name)
   if (state !== undefined) return stateRow(records, unit, state)
   const message = 'its machine has not confirmed that it has stopped'
   return { ...common, ...runFields({ state: 'stopping', cause: 'unconfirmed' }), message }
@@ -403,6 +404,9 @@ const lostMessage = 'the machine is lost, and the state of the unit is unknown'
 
 const isReady = (records: ClusterRecords, machine: string): boolean =>
   records.machines.get(machine)?.status === 'ready'
+
+export const reportedStateOf = ({ states, rebooted }: ClusterRecords, machine: string | null, unit: string): UnitStateRecord | undefined =>
+  machine === rebooted ? undefined : states.get(`${machine}/${unit}`)
 
 /** The first of the unit's volumes that exists on a machine. */
 function volumeOf(records: ClusterRecords, unit: UnitRecord): VolumeRecord | undefined {
@@ -437,7 +441,7 @@ function placedRow(
   const { machine } = placement.value
   const place = machineFieldsOf(records, machine)
   const common = { name: unit.name, desired: unit.desired, hash: unit.hash, ...place }
-  const state = records.states.get(`${machine}/${unit.name}`)
+  const state = reportedStateOf(records, machine, unit.name)
   const isReported =
     state !== undefined &&
     state.generation === generationOf(placement) &&

@@ -55,7 +55,18 @@ export interface ClusterRecords {
   readonly overlaySubnets: ReadonlyMap<string, OverlaySubnetRecord>
   /** Keyed by `machine/unit`. */
   readonly states: ReadonlyMap<string, UnitStateRecord>
+  /** See `findRebooted`. */
+  readonly rebooted?: string | undefined
 }
+
+interface OwnBoot {
+  readonly machineId?: string
+  readonly bootId?: string
+}
+
+/** This node's machine, if its records are from an earlier boot. Without a quorum, nobody can correct its unit states. */
+export const findRebooted = ({ machineId = '', bootId }: OwnBoot, machines: ClusterRecords['machines']): string | undefined =>
+  bootId !== undefined && machines.get(machineId)?.bootId !== bootId ? machineId : undefined
 
 /**
  * A compaction may delete the revision that is being read. The read is then repeated. Two such failures in a row
@@ -98,10 +109,11 @@ export async function readCluster(
  * files at once would block the event loop for longer than an election takes.
  */
 export async function readClusterWithFiles(
-  { store, clock }: { readonly store: RecordReader; readonly clock: Clock },
+  context: OwnBoot & { readonly store: RecordReader; readonly clock: Clock },
   consistency: Consistency = 'local',
   selection: Selection = {},
 ): Promise<ClusterRecords> {
+  const { store, clock } = context
   const slices = new TimeSlices(clock)
   const reader = timeSlicedReader({ store, clock })
   const records = await readCluster(reader, consistency, selection, slices)
@@ -109,7 +121,7 @@ export async function readClusterWithFiles(
   // `parseUnitFiles` would forget the files of all other units.
   if (prefixes.includes('') && !only) await parseUnitFiles(records.units, clock)
   else await slices.runToEnd(forEachYielding(records.units.values(), unitFileOf))
-  return records
+  return { ...records, rebooted: findRebooted(context, records.machines) }
 }
 
 async function readOnce(

@@ -18,6 +18,7 @@ import { projectServicesOf } from '../services/names.ts'
 import { LiveUnits, type SharedRecords } from './live-units.ts'
 import { byName } from './names.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { findRebooted } from '../../cluster-state/cluster-records.ts'
 
 export class LiveCluster {
   readonly #views: RecordView<unknown, readonly string[]>[] = []
@@ -54,7 +55,7 @@ export class LiveCluster {
   /** True if a record that belongs to no unit has changed since the last call of `onChange`. */
   #hasSharedChanged = true
 
-  readonly #context: Pick<ApiContext, 'store' | 'clock' | 'log'>
+  readonly #context: Pick<ApiContext, 'store' | 'clock' | 'log' | 'machineId' | 'bootId'>
   readonly #slices: TimeSlices
   readonly #onChange: () => void
   #shared: SharedRecords | undefined
@@ -68,7 +69,7 @@ export class LiveCluster {
    * `onChange` is called after a change, once the units' table rows are up to date. It is not called for
    * changes that affect only job progress or job instances.
    */
-  constructor(context: Pick<ApiContext, 'store' | 'clock' | 'log'>, onChange: () => void) {
+  constructor(context: Pick<ApiContext, 'store' | 'clock' | 'log' | 'machineId' | 'bootId'>, onChange: () => void) {
     this.#context = context
     this.#slices = new TimeSlices(context.clock)
     this.#onChange = onChange
@@ -111,6 +112,7 @@ export class LiveCluster {
       new Map(this.#machines.values.toSorted(byName).map((machine) => [machine.id, machine]))
     this.#shared = {
       machines,
+      rebooted: findRebooted(this.#context, machines),
       members: this.#members.values,
       leaving: this.#leaving.values,
       volumes: this.#shared?.volumes ?? this.volumes.values,

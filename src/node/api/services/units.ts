@@ -22,7 +22,7 @@ import {
   unitNamesIn,
 } from '../../workloads/permissions.ts'
 import type { UnitRow } from '../response-schemas.ts'
-import { monitorUnitRow, unitRowsYielding } from '../rows.ts'
+import { monitorUnitRow, unitRowsYielding, reportedStateOf } from '../rows.ts'
 import type { ServiceRow, ServicesResponse, ServiceUnit } from './response-schemas.ts'
 import { urlOfHost } from '../../../base/network/proxy.ts'
 import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
@@ -85,7 +85,7 @@ export async function withUnits(
     const record = visible.services.get(service)
     const isBeingRemoved = record?.kind === 'counted' && record.desired === 'removed'
     const revision = revisionNumberOf(row, unit, record, (name) => byName.get(name))
-    const state = visible.states.get(`${row.machine}/${row.name}`)
+    const state = reportedStateOf(visible, row.machine, row.name)
     const own = permissions.hasOnlyMonitorScope
       ? { ...monitorUnitRow(row), addresses: [] }
       : {

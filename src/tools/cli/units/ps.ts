@@ -89,6 +89,10 @@ const serviceColumns: readonly Column<Service>[] = [
   },
 ]
 
+/** Without a quorum, no leader judges the services. */
+const staleServiceColumns = serviceColumns.map((column): Column<Service> =>
+  column.name === 'status' ? { name: 'status', cell: (row) => `unknown, was ${phaseText(row)}` } : column)
+
 function unitStatusText(row: ServiceUnit): string {
   if (row.oldRun?.isReady) return `${subStateText(row)},old-serves`
   if (hasCompleted(row)) return 'completed'
@@ -192,7 +196,7 @@ export const ps = defineCommand({
       return environment.stderr(runs)
     }
     const emptyMessage = 'no service runs\nnext: jangada compose up, or jangada start FILE'
-    printTable(args, serviceColumns, services, emptyMessage)
+    printTable(args, response.stale ? staleServiceColumns : serviceColumns, services, emptyMessage)
     environment.stderr(runs)
     const hidden = response.services.length - services.length
     if (hidden > 0)
