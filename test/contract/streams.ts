@@ -265,7 +265,7 @@ async function closesStreamsOfRefusedKeys(t: Test, fixture: StreamsFixture): Pro
     timeoutMs,
     handlers: ignoringHandlers,
   })
-  await t.rejects(fixture.run(secondConnection), { name: 'StreamError', reason: 'refused' })
+  await t.rejects(fixture.run(secondConnection), { name: 'StreamError', reason: 'key-refused' })
 }
 
 async function closesStreamsOfLostAddresses(t: Test, fixture: StreamsFixture): Promise<void> {

@@ -5,11 +5,25 @@ import type { DropReason } from '../../core/raft/types.ts'
 import { faultOfCommand } from '../../core/store/check.ts'
 import type { Command, RefusalReason } from '../../core/store/types.ts'
 import { makesLogUnusable } from '../wal/errors.ts'
+import { StreamError } from '../../ports/network/streams.ts'
 
 export const noQuorumError = (): JangadaError =>
   new JangadaError('JGD_NO_QUORUM', 'no leader with a quorum of voters is known', {
     hint: 'see "jangada status": a majority of the voters must be up and reach each other',
   })
+
+/** Whether a member has refused this machine's key, as it does once the machine was removed. */
+export function isKeyRefusal(error: unknown): boolean {
+  if (error instanceof StreamError) return error.reason === 'key-refused'
+  return isJangadaError(error, 'JGD_UNREACHABLE') && isKeyRefusal(error.cause)
+}
+
+/** `cause` is the failure of one member, and undefined if none is known. */
+export function noMemberError(cause: unknown): JangadaError {
+  const why = cause === undefined ? 'no member is known' : describeError(cause)
+  const hint = 'this machine was removed from the cluster. To join it again: jangada docs machines'
+  return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, { cause, ...(isKeyRefusal(cause) && { hint }) })
+}
 
 export const notLeaderError = (): JangadaError =>
   new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')

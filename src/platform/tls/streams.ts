@@ -327,11 +327,11 @@ function readResponseByte(
 }
 
 function refusalOf(byte: number | undefined): StreamError {
-  const reason =
-    byte === refusalBytes.JGD_KEY_UNKNOWN
+  const isKeyRefused = byte === refusalBytes.JGD_KEY_UNKNOWN
+  const reason = isKeyRefused
       ? 'JGD_KEY_UNKNOWN: the cluster does not know this key'
       : 'JGD_WRONG_CLUSTER: this certificate belongs to another cluster'
-  return new StreamError('refused', `the peer refused the connection (${reason})`)
+  return new StreamError(isKeyRefused ? 'key-refused' : 'refused', `the peer refused the connection (${reason})`)
 }
 
 function toStreamError(error: Error, to: StreamAddress): StreamError {

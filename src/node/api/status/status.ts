@@ -38,6 +38,7 @@ import type { ApiContext } from '../context.ts'
 import { stalenessOf } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
 import { readServiceRows } from '../services/rows.ts'
+import { isKeyRefusal } from '../../replica/errors.ts'
 
 /** How many recent events `/status` shows; `/v1/events` returns more. */
 export const eventsInStatus = 50
@@ -74,7 +75,7 @@ export class StatusSource {
     this.#context = context
   }
 
-  /** Rejects with JGD_UNREACHABLE only on a node that has never reached a member. */
+  /** Rejects with JGD_UNREACHABLE only on a node that has never reached a member, or was removed. */
   async read(): Promise<StatusSnapshot> {
     const { store, clock } = this.#context
     const atMs = clock.monotonicMs()
@@ -88,7 +89,7 @@ export class StatusSource {
         this.#cached = await this.#reading
       } else this.#cached = { ...this.#cached, view, atMs }
     } catch (error) {
-      if (this.#cached === undefined || !isUnreachable(error)) throw error
+      if (this.#cached === undefined || !isUnreachable(error) || isKeyRefusal(error)) throw error
       const { view } = this.#cached
       const staleForMs = view.staleForMs + (atMs - this.#cached.atMs)
       return this.#toSnapshot({ ...this.#cached, view: { ...view, hasQuorum: false, staleForMs } })

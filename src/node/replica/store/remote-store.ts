@@ -3,7 +3,7 @@
  * member does not respond. Reads are monotonic: a member rejects the request if its copy is behind the newest
  * revision that this machine has seen.
  */
-import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type Revision, revision } from '../../../base/ids.ts'
 import { members } from '../../../core/records/keyspace.ts'
 import type {
@@ -31,7 +31,7 @@ import {
   watchCall,
 } from './calls.ts'
 import { StoreWrites } from './writes.ts'
-import { withOutcomeUnknown } from '../errors.ts'
+import { withOutcomeUnknown, isKeyRefusal, noMemberError } from '../errors.ts'
 import type {
   Consistency,
   LeaseQuery,
@@ -215,7 +215,7 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
           this.#isCutOff = false
           return response
         } catch (error) {
-          lastError = error
+          if (isConnected || !isKeyRefusal(lastError)) lastError = error
           const isOutcomeUnknown = isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')
           if (isTransient(error) && !isJangadaError(error, 'JGD_NOT_LEADER')) this.#avoid(machine)
           if (!isTransient(error) || (isOutcomeUnknown && access === 'write')) throw error
@@ -229,8 +229,7 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
     }
     this.#isCutOff = !isConnected
     if (isJangadaError(lastError, 'JGD_NO_QUORUM')) throw lastError
-    const cause = lastError === undefined ? 'no member is known' : describeError(lastError)
-    throw new JangadaError('JGD_UNREACHABLE', `no member answers: ${cause}`, { cause: lastError })
+    throw noMemberError(lastError)
   }
 
   /**
@@ -239,8 +238,8 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
    */
   async connect(): Promise<CallStream> {
     const connected = await this.#tryMembers()
-    if (connected !== undefined) return connected.calls
-    throw new JangadaError('JGD_UNREACHABLE', 'no member answers')
+    if ('calls' in connected) return connected.calls
+    throw noMemberError(connected.failure)
   }
 
   async #connectToAny(
@@ -248,16 +247,16 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
   ): Promise<{ readonly calls: CallStream; readonly machine: string } | undefined> {
     while (!signal.aborted) {
       const connected = await this.#tryMembers()
-      if (connected !== undefined) return connected
+      if ('calls' in connected) return connected
       await sleep(this.#options.clock, retryMs, signal)
     }
     return undefined
   }
 
-  /** Undefined when no member can be reached. */
   async #tryMembers(): Promise<
-    { readonly calls: CallStream; readonly machine: string } | undefined
+    { readonly calls: CallStream; readonly machine: string } | { readonly failure: unknown }
   > {
+    let failure: unknown
     for (const machine of this.#membersInOrder('read')) {
       try {
         const calls = await this.#options.connections.callStreamTo(machine)
@@ -265,10 +264,11 @@ export class RemoteStore extends StoreWrites implements StoreAccess {
         return { calls, machine }
       } catch (error) {
         if (!isTransient(error)) throw error
+        if (!isKeyRefusal(failure)) failure = error
         this.#avoid(machine)
       }
     }
-    return undefined
+    return { failure }
   }
 
   #avoid(machine: string): void {

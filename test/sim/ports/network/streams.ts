@@ -299,12 +299,12 @@ export class SimulatedStreams implements PeerStreams {
     const listener = this.#endpoints.listeners.get(`${host}:${to.port}`)
     if (listener === undefined) return fail('unreachable', 'connection refused')
     const serverPeer = this.checkIdentity(listener.owner.#identity, to.host)
-    if (serverPeer === undefined) return fail('untrusted', 'the peer has no valid certificate')
+    if (typeof serverPeer === 'string') return fail('untrusted', 'the peer has no valid certificate')
     const clientPeer = listener.owner.checkIdentity(
       this.#identity,
       this.#endpoints.addressOf(this.host),
     )
-    if (clientPeer === undefined) return fail('refused', 'the peer refused the connection')
+    if (typeof clientPeer === 'string') return fail(clientPeer, 'the peer refused the connection')
     finish(() => {
       const [localEnd, remoteEnd] = this.#makePair(serverPeer, listener.owner, clientPeer)
       localEnd.handlers = options.handlers
@@ -315,19 +315,20 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   /** Checks the identity that the other side presents, as the real handshake does. */
-  checkIdentity(presented: SimulatedIdentity, remoteAddress: string): PeerIdentity | undefined {
+  checkIdentity(presented: SimulatedIdentity, remoteAddress: string): PeerIdentity | 'refused' | 'key-refused' {
     const { certificatePem } = presented
     const facts = readUncheckedFacts(certificatePem)
-    if (facts === undefined || facts.clusterId !== this.#identity.clusterId) return undefined
-    if (simulatedKeyHash(presented.privateKeyPem) !== facts.keyHash) return undefined
+    if (facts === undefined || facts.clusterId !== this.#identity.clusterId) return 'refused'
+    if (simulatedKeyHash(presented.privateKeyPem) !== facts.keyHash) return 'refused'
     const { keyHash, machineId, clusterId, roleCeiling } = facts
     const peer: PeerIdentity = { keyHash, machineId, clusterId, roleCeiling, remoteAddress }
     const status = this.#options.keyStatusOf(peer)
+    if (status === 'refused') return 'key-refused'
     const isTrusted =
       status === 'listed' ||
-      (status === 'unknown' &&
+      (
         readSimulatedCertificate(certificatePem, this.#identity.caCertificatePem) !== undefined)
-    return isTrusted ? peer : undefined
+    return isTrusted ? peer : 'refused'
   }
 
   #makePair(
