@@ -59,9 +59,11 @@ t.test('a list of many keys is complete, and comes from one revision', async (t)
       }),
     )
   }
+  // The first page ends at this key.
+  node.store.put({ kind: 'put', key: 'many/00998'.padEnd(4096, '\xff'), value })
   const lines = (await jangada('kv ls many/ --fields=key --no-legend')).out.trim().split('\n')
-  t.equal(lines.length, 2250)
-  t.equal(new Set(lines).size, 2250)
+  t.equal(lines.length, 2251)
+  t.equal(new Set(lines).size, 2251)
   t.equal(
     (await jangada('kv ls many/ --no-legend --limit 1001')).out.trim().split('\n').length,
     1001,

@@ -4,7 +4,7 @@
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
-import { readAtMost } from '../../../base/encoding/bytes.ts'
+import { readAtMost, toLatin1 } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { faultOfRange, faultOfTransaction } from '../../../core/store/check.ts'
 import {
@@ -48,7 +48,7 @@ import {
   valueTooLargeError,
   excludeSystemKeys,
 } from './shapes.ts'
-import { keyOfText } from './key-text.ts'
+import { keyOfText } from '../../../base/encoding/key-text.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { string } from '../fields.ts'
@@ -99,6 +99,7 @@ const readQuery = Type.Object({
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
   ),
   after: Type.Optional(string('The last key of the previous page.')),
+  afterEncoding: Type.Optional(withDescription(kvEncodingSchema, 'How `after` is encoded. In base64, any key fits into a URL.')),
 })
 const putQuery = Type.Object({ ...selectionQuery, lease: leaseField })
 const putSchema = Type.Object(
@@ -266,9 +267,9 @@ async function* listInPieces(
 
 function rangeFrom(
   selection: Selection,
-  { limit, revision: at, after, keysOnly }: ReadRequest['query'],
+  { limit, revision: at, after, afterEncoding, keysOnly }: ReadRequest['query'],
 ): RangeRequest {
-  const key = after === undefined ? selection.key : pageStart(selection, keyOfText(after))
+  const key = after === undefined ? selection.key : pageStart(selection, keyOf(after, afterEncoding))
   const range: RangeRequest = {
     ...selection,
     key,
@@ -282,6 +283,9 @@ function rangeFrom(
   if (fault !== undefined) throw badRequest(fault)
   return range
 }
+
+const keyOf = (text: string, encoding: KvEncoding | undefined): string =>
+  encoding === 'base64' ? toLatin1(valueOf(text, encoding)) : keyOfText(text)
 
 function pageStart({ key, rangeEnd }: Selection, after: string): string {
   if (rangeEnd === undefined) throw badRequest('after needs a list: give prefix, or from and end')

@@ -10,7 +10,7 @@ import {
   type OperationResult,
 } from '../../../core/store/types.ts'
 import { badRequest } from '../errors.ts'
-import { keyOfText, textOfKey } from './key-text.ts'
+import { keyOfText, textOfKey } from '../../../base/encoding/key-text.ts'
 import type { KvEncoding, KvItem, KvTxnResult } from './response-schemas.ts'
 
 /** The range `[key, rangeEnd)`, or a single key when there is no `rangeEnd`. */

@@ -7,7 +7,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { type KvTxnResponse, kvTxnResponseSchema } from './response-schemas.ts'
-import { keyOfText } from './key-text.ts'
+import { keyOfText } from '../../../base/encoding/key-text.ts'
 import { commit, encodingSchema, keysPerPageMax, revisionSchema } from './kv.ts'
 import { isInSystemRange, rejectSystemKeys, resultOf, selectionOf, valueOf } from './shapes.ts'
 

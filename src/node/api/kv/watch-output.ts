@@ -7,7 +7,7 @@ import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { Revision } from '../../../base/ids.ts'
 import type { StoreEvent } from '../../../core/store/types.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import { textOfKey } from './key-text.ts'
+import { textOfKey } from '../../../base/encoding/key-text.ts'
 import type { KvEncoding, KvEvent } from './response-schemas.ts'
 import { itemOf } from './shapes.ts'
 

@@ -11,6 +11,8 @@ import {
   warnLocalRead,
   withStaleReadHint,
 } from './values.ts'
+import { fromLatin1, toBase64 } from '../../../base/encoding/bytes.ts'
+import { keyOfText } from '../../../base/encoding/key-text.ts'
 
 /** The maximum number of keys that a node returns in one response. */
 const pageSize = 1000
@@ -66,9 +68,10 @@ async function readPages(
 ): Promise<KvListResponse> {
   const { prefix, limit = Infinity } = args
   const items: KvItem[] = []
-  let query = { prefix, ...readQuery(args), keysOnly: !withValues }
+  let query = { prefix, ...readQuery(args), keysOnly: !withValues, afterEncoding: 'base64' as const }
   for (;;) {
-    const after = items.at(-1)?.key
+    const last = items.at(-1)
+    const after = last && toBase64(fromLatin1(keyOfText(last.key)))
     const pageLimit = Math.min(pageSize, limit - items.length)
     const page = (await node.readKeys({ ...query, after, limit: pageLimit })) as KvListResponse
     items.push(...page.items)

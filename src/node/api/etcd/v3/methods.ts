@@ -1,7 +1,7 @@
 /** The methods of the v3 API: their names in gRPC and in the gateway, their messages, permissions and handlers. */
 import { toLatin1 } from '../../../../base/encoding/bytes.ts'
 import type { GrpcError } from '../../../../base/protocols/grpc.ts'
-import { textOfKey } from '../../kv/key-text.ts'
+import { textOfKey } from '../../../../base/encoding/key-text.ts'
 import type { ApiScope } from '../../../../core/trust/token-check.ts'
 import type { Call, StreamCall } from './call.ts'
 import { alarm, authenticate, memberList, status } from './cluster.ts'

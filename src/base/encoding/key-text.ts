@@ -4,9 +4,9 @@
  *
  * No escape stands for another printable character. So `/jangada/` has one spelling, and `a\x2db.service` needs none.
  */
-import { fromLatin1, fromUtf8, toHex, toLatin1, utf8 } from '../../../base/encoding/bytes.ts'
-import { hasControlCharacters } from '../../../base/text/control-characters.ts'
-import { badRequest } from '../errors.ts'
+import { fromLatin1, fromUtf8, toHex, toLatin1, utf8 } from './bytes.ts'
+import { hasControlCharacters } from '../text/control-characters.ts'
+import { JangadaError } from '../errors.ts'
 
 const escapes = /\\x([0189a-f][0-9a-f]|5c|7f)/g
 /** Matches anything but printable ASCII, and the backslash. */
@@ -18,7 +18,7 @@ const textOfByte = Array.from({ length: 256 }, (_, byte) =>
 /** Throws JGD_BAD_REQUEST. */
 export function keyOfText(text: string): string {
   if (!special.test(text)) return text
-  if (!text.isWellFormed()) throw badRequest('a key must be well-formed Unicode')
+  if (!text.isWellFormed()) throw new JangadaError('JGD_BAD_REQUEST', 'a key must be well-formed Unicode')
   const byteOf = (_: string, hex: string): string => String.fromCharCode(parseInt(hex, 16))
   return toLatin1(utf8(text)).replace(escapes, byteOf)
 }

@@ -1,6 +1,6 @@
 import t from 'tap'
-import { keyOfText, textOfKey } from '../../../../src/node/api/kv/key-text.ts'
-import fc from '../../../support/fast-check.ts'
+import { keyOfText, textOfKey } from '../../../src/base/encoding/key-text.ts'
+import fc from '../../support/fast-check.ts'
 
 const cases = [
   ['app/db', 'app/db'],
