@@ -13,6 +13,8 @@ import type { ApiContext } from './context.ts'
 import type { ApiClient, Caller, ClientPermissions, RoutePermissions } from './route.ts'
 import { acceptsLimits } from './route.ts'
 import { readProject } from '../workloads/projects/project-state.ts'
+import { noQuorumError } from '../replica/errors.ts'
+import { readMemberView } from './status/status.ts'
 
 /**
  * Resolves with the verified caller. Rejects with JGD_UNAUTHENTICATED, JGD_FORBIDDEN, JGD_TOKEN_INVALID,
@@ -42,8 +44,8 @@ export async function authorize(
   // A restricted worker cannot check tokens, so it ignores a token that root sends.
   if (isRoot && (bearer === undefined || isThisMachineRestrictedWorker)) return { kind: 'root' }
   if (bearer === undefined) throw missingCredentialsError(client, access)
-  const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
-    throw isRoot ? withRootHint(error) : error
+  const token = await authorizeBearer(context, bearer, access).catch(async (error: unknown) => {
+    throw isRoot ? withRootHint(error) : await withQuorumAsCause(context, error)
   })
   const { id, name, project } = token
   if (!acceptsLimits(allowsLimitedTokens, token)) requireUnlimited(token)
@@ -61,6 +63,14 @@ const withRootHint = (error: unknown): unknown =>
   isJangadaError(error)
     ? new JangadaError(error.code, error.message, { hint: rootNeedsNoToken, cause: error })
     : error
+
+/** A node without a quorum cannot tell a wrong token from a new one. The cause lets a client try another node. */
+async function withQuorumAsCause(context: ApiContext, error: unknown): Promise<unknown> {
+  if (!isJangadaError(error, 'JGD_TOKEN_INVALID')) return error
+  if ((await readMemberView(context)).hasQuorum) return error
+  const hint = 'this node has no quorum, so it may not know a new token: try another node'
+  return new JangadaError(error.code, error.message, { hint, cause: noQuorumError() })
+}
 
 /** Reads this node's own copy of the records, so that a node without quorum still answers. */
 async function authorizeMachine(

@@ -6,7 +6,7 @@ import { Worker } from 'node:worker_threads'
 import t, { type Test } from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { memberId } from '../../../src/base/ids.ts'
-import { members } from '../../../src/core/records/keyspace.ts'
+import { members, tokens } from '../../../src/core/records/keyspace.ts'
 import { makeNode, type Node } from '../../node/api/fixture.ts'
 import { addMember, recordingServer, setUp, workerIdentity } from './three-nodes.ts'
 
@@ -76,6 +76,17 @@ t.test('a context passes over a removed machine, whose node cannot check the tok
   t.equal(await whoAnswers(), 'node-2')
   nodes.forEach(remove)
   t.match((await jangada('kv put a b')).err, 'no member answers')
+})
+
+t.test('a context passes over a node that lacks its token, if that has no quorum', async (t) => {
+  const { jangada, nodes, whoAnswers } = await setUp(t)
+  const { store } = nodes[0]!
+  store.put({ kind: 'delete', ...tokens.range })
+  store.leadership = { ...store.leadership, hasQuorum: false }
+  t.has(await jangada('kv put a b'), { code: 0 })
+  t.not(await whoAnswers(), 'node-1')
+  for (const node of nodes) node.store.put({ kind: 'delete', ...tokens.range })
+  t.match((await jangada('kv put a b')).err, 'JGD_TOKEN_INVALID')
 })
 
 t.test('a write that a node has begun is not repeated when it fails', async (t) => {
