@@ -93,12 +93,13 @@ async function installs(t: Test, subject: VolumeStoreSubject, isPooled: boolean)
   if (isPooled) {
     await store.install(id, id)
     t.same(await read(store, name), ['new'], 'a tree in the pool can be installed again')
-    await store.setTreeAside(id)
-    await store.setTreeAside(id)
+    await store.setTreeAside(id, 'takeover')
+    await store.setTreeAside(id, 'takeover')
     t.equal(await store.describe(name, false), undefined)
   } else await store.deleteTree(id)
   t.equal(await treeOf(store, id), undefined)
   t.same(await asideOf(last), [name])
+  t.match((await store.list()).aside.find((each) => each.id === last), { cause: isPooled ? 'takeover' : 'operation', sinceMs: Number })
 }
 
 async function refusesCutArchives(t: Test, subject: VolumeStoreSubject): Promise<void> {
@@ -183,7 +184,7 @@ async function changesOwner(t: Test, subject: VolumeStoreSubject): Promise<void>
   await a.install(tree, tree)
   t.same([await read(a, name), await read(a, 'ballast')], [['epoch 4'], ballast])
   t.same((await a.describe('ballast', false))?.labels, { team: 'blue' }, 'labels travel')
-  await a.setTreeAside(set)
+  await a.setTreeAside(set, 'forgotten')
   t.same(await read(a, name), ['epoch 4'], 'the old tree takes no volume of the new one along')
   t.same(await snapshotsOf(c, set), ['4-1-0'])
 }

@@ -86,3 +86,10 @@ export function describeLoss({ copyMs, lossMs, lastRound }: VolumeLoss): string 
 
 /** Why a pool cannot be written. Only `MountedReadOnly` proves that running containers cannot write to it either. */
 export type PoolFault = 'MountedReadOnly' | 'Unusable' | 'WritesHang'
+
+/**
+ * Why data was set aside. `operation`: by a move, an import or a restore. `takeover`: the volume has gone on without the
+ * machine, as in a failover. `forgotten`: the cluster no longer uses the volume.
+ */
+export const asideCauses = ['operation', 'takeover', 'forgotten'] as const
+export type AsideCause = (typeof asideCauses)[number]

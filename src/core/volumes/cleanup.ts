@@ -5,13 +5,17 @@
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import { holdsVolumes, isCommitted } from './next-step.ts'
 import { newestFirst, surplusSnapshots } from './snapshots.ts'
+import type { AsideCause } from '../../base/units/volume-policy.ts'
 
 export type Cleanup =
   /** Takes the volumes out of the engine, and sets their data aside, for the operation `id`. */
   | { readonly kind: 'release'; readonly id: string; readonly volumes: readonly string[] }
-  | { readonly kind: 'setTreeAside' | 'deleteTree' | 'deleteAside'; readonly id: string }
+  | { readonly kind: 'setTreeAside'; readonly id: string; readonly cause: AsideCause }
+  | { readonly kind: 'deleteTree' | 'deleteAside'; readonly id: string }
+  | { readonly kind: 'deleteSnapshot'; readonly set: string; readonly id: string }
   | {
-      readonly kind: 'deleteSnapshot' | 'setSnapshotAside'
+      readonly kind: 'setSnapshotAside'
+      readonly cause: AsideCause
       readonly set: string
       readonly id: string
     }
@@ -86,10 +90,13 @@ function cleanupOfTree(tree: Tree, input: CleanupInput): Cleanup[] {
   if (!tree.wasInstalled || !tree.isPooled) return [{ kind: 'deleteTree', id }]
   // A volume that was forgotten and then used again here still lives in its old tree.
   const outside = volumes.filter((name) => !sets.some((set) => set.volumes.includes(name)))
-  const isUnused =
-    operations.some((each) => isCommitted(each) && each.replaces.includes(id)) ||
-    foreign(outside, input).length === outside.length
-  return isUnused ? [{ kind: 'setTreeAside', id }] : []
+  const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
+  const setAside = (cause: AsideCause): Cleanup[] => [{ kind: 'setTreeAside', id, cause }]
+  if (successor !== undefined) return setAside(successor.kind === 'failover' ? 'takeover' : 'operation')
+  if (foreign(outside, input).length < outside.length) return []
+  if (phase === 'failed') return setAside('operation')
+  // The machine may have been away for longer than the record of an operation lasts.
+  return setAside(outside.length < volumes.length ? 'takeover' : 'forgotten')
 }
 
 function cleanupOfSnapshots(
@@ -115,9 +122,10 @@ function cleanupOfSnapshots(
   if (successor?.deletesOldData === true || successor?.from === machine) return deletions(snapshots)
   // The set was forgotten, or an import has replaced it. Its newest copy may be all that is left of its data.
   const [newest = '', ...older] = snapshots.toSorted(newestFirst)
+  const cause = successor === undefined ? 'forgotten' : 'operation'
   return busy.has(id)
     ? []
-    : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
+    : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest, cause }]
 }
 
 /** The id under which an operation sets aside the data of plain volumes. A tree is set aside under its own id. */

@@ -37,6 +37,7 @@ import { type VolumeAgentOptions, type VolumeContext, VolumePlans } from './cont
 import { LastRounds } from './last-rounds.ts'
 import { imagesToFetch, type Progress, VolumeReceiver } from './receiver.ts'
 import { VolumeSource } from './source.ts'
+import type { AsideCause } from '../../base/units/volume-policy.ts'
 
 /** How often progress is reported, and how often a pool is checked for room. */
 const busyEveryMs = 1000
@@ -404,7 +405,7 @@ export class VolumeAgent {
       steps: steps.slice(0, volumeOperationsMax),
       aside: aside
         .slice(0, reportItemsMax)
-        .map(({ path, volumes }) => ({ path, volumes: volumes.slice(0, volumesTogetherMax) })),
+        .map(({ path, sinceMs, cause, volumes }) => ({ path, sinceMs, cause, volumes: volumes.slice(0, volumesTogetherMax) })),
     }
   }
 
@@ -462,17 +463,17 @@ export class VolumeAgent {
       if (kind === 'setSnapshotAside') {
         const tree = toHex(entropy.bytes(8))
         await data.createTree(tree, cleanup)
-        await this.#setAside(tree)
+        await this.#setAside(tree, cleanup.cause)
       }
       await data.deleteSnapshot(cleanup)
       this.#source.forget(cleanup.set, id)
-    } else await (kind === 'setTreeAside' ? this.#setAside(id) : data[kind](id))
+    } else await (kind === 'setTreeAside' ? this.#setAside(id, cleanup.cause) : data[kind](id))
   }
 
   /** The old data of a move needs no event, because it is deleted once the units have run. */
-  async #setAside(tree: string): Promise<void> {
+  async #setAside(tree: string, cause: AsideCause): Promise<void> {
     const { data, plans, core, machineId: machine } = this.#context
-    await data.setTreeAside(tree)
+    await data.setTreeAside(tree, cause)
     const aside = (await data.list()).aside.find(({ id }) => id === tree)
     const isMoved = plans.operations.values.some(
       ({ kind, phase, replaces }) =>

@@ -9,6 +9,7 @@
  * | `trees/ID/installed` | a marker, which snapshots do not include |
  * | `snapshots/NAME/NAME` | a read-only subvolume. It cannot move to another directory, but its parent can |
  * | `aside/ID/data/VOLUME` | old data |
+ * | `aside/ID/CAUSE` | a marker with the name of an `AsideCause` |
  */
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, lstat, mkdir, open, readdir, rename } from 'node:fs/promises'

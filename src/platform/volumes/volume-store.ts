@@ -5,7 +5,7 @@ import { rename, rmdir, stat, statfs, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import type { PoolFault } from '../../base/units/volume-policy.ts'
+import { type PoolFault, type AsideCause, asideCauses } from '../../base/units/volume-policy.ts'
 import type * as Port from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { storeDirectoryName } from '../docker/volumes.ts'
@@ -106,9 +106,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
         trees.push({ id, isPooled: area.isPooled, volumes, wasInstalled })
       }
       for (const id of await directoriesIn(area.at('aside'))) {
-        const data = area.at('aside', id, 'data')
-        const volumes = await directoriesIn(data)
-        if (volumes.length > 0) aside.push({ id, path: data, volumes })
+        const found = await readAside(area, id).catch(ifMissing)
+        if (found !== undefined && found.volumes.length > 0) aside.push(found)
       }
     }
     this.#hasSwept = true
@@ -242,7 +241,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
     })
   }
 
-  setTreeAside(id: string): Promise<void> {
+  setTreeAside(id: string, cause: AsideCause): Promise<void> {
     return coded('set the volumes aside', async () => {
       const pool = await this.#openPool()
       const data = pool.at('trees', id, 'data')
@@ -255,6 +254,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
         if (found?.path === path.join(data, name)) names.push(name)
       }
       await this.release(names, id)
+      // An operation needs no marker, so that a move can empty a full pool.
+      if (cause !== 'operation') await writeFile(pool.at('trees', id, cause), '', { flush: true })
       await move(pool.at('trees', id), pool.at('aside', id))
     })
   }
@@ -454,5 +455,19 @@ async function coded(what: string, action: () => Promise<void>): Promise<void> {
     await action()
   } catch (error) {
     throw error instanceof Error && 'syscall' in error ? failure(what, describeError(error)) : error
+  }
+}
+
+async function readAside(area: Area, id: string): Promise<Port.AsideData> {
+  const data = area.at('aside', id, 'data')
+  const entries = await readdir(area.at('aside', id))
+  // Nothing changes the directory after its creation or its rename.
+  const { ctimeMs } = await stat(area.at('aside', id))
+  return {
+    id,
+    path: data,
+    volumes: await directoriesIn(data),
+    sinceMs: Math.floor(ctimeMs),
+    cause: asideCauses.find((each) => entries.includes(each)) ?? 'operation',
   }
 }

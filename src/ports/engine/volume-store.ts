@@ -10,7 +10,7 @@
  * JGD_COMMAND_FAILED or JGD_ENGINE_DOWN. `readVolume` and `writeVolume` reject with JGD_VOLUME_INCOMPLETE if they cannot
  * keep something, such as an extended attribute. Archives and streams leave some space to the volumes in use.
  */
-import type { PoolFault } from '../../base/units/volume-policy.ts'
+import type { PoolFault, AsideCause } from '../../base/units/volume-policy.ts'
 
 export interface VolumeStore {
   /** Mounts the pool if there is one, and lets it grow before it is full. Cheap enough to be called every second. */
@@ -53,7 +53,7 @@ export interface VolumeStore {
    */
   release(volumes: readonly string[], id: string): Promise<void>
   /** Sets a tree of the pool aside under its id, and removes the engine's volumes that point into it. */
-  setTreeAside(tree: string): Promise<void>
+  setTreeAside(tree: string, cause: AsideCause): Promise<void>
   /** For a tree that was never installed, and for the marker of a plain one. */
   deleteTree(tree: string): Promise<void>
   deleteAside(id: string): Promise<void>
@@ -110,6 +110,10 @@ export interface StoredTree extends TreeName {
 /** Old data that only `deleteAside` or an operator deletes. */
 export interface AsideData {
   readonly id: string
+  /** In Unix milliseconds. */
+  readonly sinceMs: number
+  /** `operation` for the data of plain volumes. */
+  readonly cause: AsideCause
   /** A directory with one subdirectory for each volume. */
   readonly path: string
   readonly volumes: readonly string[]

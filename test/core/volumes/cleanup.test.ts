@@ -3,7 +3,7 @@ import { type CleanupInput, cleanupOf, plainAsideOf } from '../../../src/core/vo
 import { a, b, c, nowMs, operation, operationId, set, setId, treeId } from './fixture.ts'
 
 /** What machine `a` does. */
-const cleanup = (input: Partial<CleanupInput>): string[] =>
+const stepsOf = (input: Partial<CleanupInput>) =>
   cleanupOf({
     machine: a,
     sets: [],
@@ -16,7 +16,8 @@ const cleanup = (input: Partial<CleanupInput>): string[] =>
     released: new Set(),
     isNeeded: () => false,
     ...input,
-  }).map(({ kind, id }) => `${kind} ${id}`)
+  })
+const cleanup = (input: Partial<CleanupInput>): string[] => stepsOf(input).map(({ kind, id }) => `${kind} ${id}`)
 const tree = { id: treeId, isPooled: true, wasInstalled: true, volumes: ['data'] }
 const snapshots = ['1-1-1', '1-2-2'].map((id) => ({ set: setId, id }))
 
@@ -98,3 +99,13 @@ t.test(
     t.same(cleanup({ snapshots, operations: [successor] }), [])
   },
 )
+
+t.test('the tree of a failover is marked, even if its machine returns much later', async (t) => {
+  const elsewhere = { trees: [tree], sets: [set({ owner: b, tree: operationId })] }
+  const after = (kind: 'move' | 'failover') =>
+    stepsOf({ ...elsewhere, operations: [operation({ kind, phase: 'done', replaces: [treeId] })] })
+  t.has(after('move').at(-1), { cause: 'operation' })
+  t.has(after('failover').at(-1), { cause: 'takeover' })
+  t.has(stepsOf(elsewhere), [{ cause: 'takeover' }])
+  t.has(stepsOf({ trees: [tree] }), [{ cause: 'forgotten' }])
+})

@@ -1,6 +1,6 @@
 /** The records with which volumes move and are copied. `docs/decisions/volumes.md` describes the model. */
 import * as Type from 'typebox'
-import { copiesMax } from '../../../base/units/volume-policy.ts'
+import { copiesMax, asideCauses } from '../../../base/units/volume-policy.ts'
 import { count, hexId, registryDigest, text, timeMs, version } from '../fields.ts'
 
 /** One transaction changes the records of all volumes that stay together. */
@@ -190,7 +190,7 @@ export const volumeStoreSchema = Type.Object({
   lastRounds: Type.Optional(Type.Array(lastRound, { maxItems: volumeSetsMax })),
   /** Data that was set aside. */
   aside: Type.Array(
-    Type.Object({ path: text, volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }) }),
+    Type.Object({ path: text, sinceMs: timeMs, cause: Type.Enum(asideCauses), volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }) }),
     { maxItems: reportItemsMax },
   ),
 })

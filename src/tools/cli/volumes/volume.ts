@@ -29,7 +29,13 @@ function policyText({ copies }: VolumeRow): string {
     : `${count} copies, every ${durationText(intervalMs)}${automatic ?? ''}`
 }
 
-function notesOf({ volumes, stores }: VolumesResponse): string[] {
+const asideTexts = {
+  operation: 'by a move, an import or a restore',
+  takeover: 'after another machine took over: any lost writes are here',
+  forgotten: 'when the cluster no longer used it',
+} as const
+
+function notesOf({ volumes, stores }: VolumesResponse, nowMs: number): string[] {
   const onVolumes = volumes.flatMap(({ name, copies, operation }) =>
     [
       operation &&
@@ -44,7 +50,7 @@ function notesOf({ volumes, stores }: VolumesResponse): string[] {
     [
       pool && `pool: ${sizeText(pool.usedBytes)} used, ${sizeText(pool.freeBytes)} free`,
       poolProblem && `pool: ${poolProblem}`,
-      ...aside.map(({ path, volumes: names }) => `old data of ${volumesText(names)} is in ${path}`),
+      ...aside.map(({ path, volumes: names, sinceMs, cause }) => `old data of ${volumesText(names)} is in ${path} (set aside ${agoText(sinceMs, nowMs)} ${asideTexts[cause]})`),
     ].flatMap((note) => (note ? `${machineName}: ${note}` : [])),
   )
   return [...onVolumes, ...onMachines]
@@ -111,7 +117,7 @@ const ls = defineCommand({
     const response = await node.listVolumes()
     if (args.json) return printJson(args.environment, response)
     printTable(args, columns(args.environment.wallMs()), response.volumes, 'no named volumes')
-    const notes = args.legend && args.fields === undefined ? notesOf(response) : []
+    const notes = args.legend && args.fields === undefined ? notesOf(response, args.environment.wallMs()) : []
     if (notes.length > 0) args.environment.printLines(['', ...notes])
   },
 })

@@ -5,7 +5,7 @@
 import { assert } from '../../../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import type { PoolFault } from '../../../../src/base/units/volume-policy.ts'
+import type { PoolFault, AsideCause } from '../../../../src/base/units/volume-policy.ts'
 import type { SeededRandom } from '../../../support/random.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import type {
@@ -98,11 +98,11 @@ const chunksPerStream = 3
 export class SimulatedVolumeStore implements VolumeStore {
   readonly #engine: SimulatedEngine
   readonly #tools: VolumeTools
-  readonly #clock: Pick<Clock, 'after'>
+  readonly #clock: Pick<Clock, 'after' | 'wallMs'>
   readonly #random: SeededRandom
 
   /** `clock` is the clock of the process that uses the store. */
-  constructor(engine: SimulatedEngine, clock: Pick<Clock, 'after'>, random: SeededRandom) {
+  constructor(engine: SimulatedEngine, clock: Pick<Clock, 'after' | 'wallMs'>, random: SeededRandom) {
     this.#engine = engine
     this.#tools = engine.volumeTools
     this.#clock = clock
@@ -128,7 +128,7 @@ export class SimulatedVolumeStore implements VolumeStore {
       snapshots: [...disk.snapshots.values()].map(({ set, id }) => ({ set, id })),
       aside: [...disk.aside].map(([id, directories]) => {
         const volumes = [...directories.keys()].filter((name) => !name.includes(' ')).toSorted()
-        return { id, path: `/var/lib/jangada/volumes/aside/${id}`, volumes }
+        return { id, path: `/var/lib/jangada/volumes/aside/${id}`, volumes, ...disk.asideFacts.get(id)! }
       }),
       ...(disk.pool === 'mounted' && { pool: { usedBytes, freeBytes } }),
     }
@@ -212,18 +212,18 @@ export class SimulatedVolumeStore implements VolumeStore {
       this.#requireUnused(name)
       const volume = this.#disk.volumes.get(name)
       if (volume !== undefined && volume.tree === undefined)
-        this.#setAside(id, name, volume.directory)
+        this.#setAside(id, name, volume.directory, 'operation')
       this.#disk.remove(name)
     }
   }
 
-  async setTreeAside(id: string): Promise<void> {
+  async setTreeAside(id: string, cause: AsideCause): Promise<void> {
     const own = [...this.#disk.volumes].flatMap(([name, { tree }]) => (tree === id ? name : []))
     await this.release(own, id)
     await this.#step('set tree aside')
     this.#requireWritable()
     for (const [name, directory] of this.#disk.trees.get(id)?.directories ?? [])
-      this.#setAside(id, name, directory)
+      this.#setAside(id, name, directory, cause)
     this.#disk.trees.delete(id)
   }
 
@@ -238,6 +238,7 @@ export class SimulatedVolumeStore implements VolumeStore {
     await this.#step('delete old data')
     const directories = this.#disk.aside.get(id)
     this.#disk.aside.delete(id)
+    this.#disk.asideFacts.delete(id)
     if (directories !== undefined) this.#tools.onDelete(directories)
   }
 
@@ -343,7 +344,8 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   /** Data that was set aside under this id before is not overwritten. */
-  #setAside(id: string, name: string, directory: Directory): void {
+  #setAside(id: string, name: string, directory: Directory, cause: AsideCause): void {
+    this.#disk.asideFacts.set(id, { sinceMs: Math.floor(this.#clock.wallMs()), cause })
     const group: Directories = this.#disk.aside.get(id) ?? new Map()
     this.#disk.aside.set(id, group)
     group.set(group.has(name) ? `${name} ${group.size}` : name, directory)

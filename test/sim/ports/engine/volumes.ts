@@ -4,6 +4,7 @@
  */
 import { EngineRefusal } from '../../../../src/base/errors.ts'
 import type { Volumes } from '../../../../src/ports/engine/volumes.ts'
+import type { AsideData } from '../../../../src/ports/engine/volume-store.ts'
 
 /** A stub for an agent whose images declare no volumes, on an engine that nobody prunes. */
 export const noVolumes: Volumes = {
@@ -50,6 +51,8 @@ export class VolumeDisk {
   /** By `SET/ID`. */
   readonly snapshots = new Map<string, Snapshot>()
   readonly aside = new Map<string, Directories>()
+  /** Has the keys of `aside`. */
+  readonly asideFacts = new Map<string, Pick<AsideData, 'sinceMs' | 'cause'>>()
   /** After a boot, the pool is `unmounted`. */
   pool: 'none' | 'unmounted' | 'mounted' = 'none'
   /** As after a disk error. */
