@@ -7,6 +7,7 @@ import {
   wildcardOver,
 } from '../../base/network/proxy.ts'
 import type { HostRecord, HostRoute } from '../records/schemas/certificate.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
 
 /** The record for one line of a file. It leaves out how a container is reached, because its endpoint says that. */
 export function claimOf({ service, project }: HostOwner, line: ServiceHost): HostRecord {
@@ -16,6 +17,12 @@ export function claimOf({ service, project }: HostOwner, line: ServiceHost): Hos
 
 export const routesIn = ({ routes, service }: HostRecord): readonly HostRoute[] =>
   routes ?? [{ service }]
+
+/** Whether `claim` protects a route in a way that `stored` does not. */
+export const addsProtection = (stored: HostRecord, claim: HostRecord): boolean =>
+  routesIn(claim).some((route) =>
+      (route.login ?? route.forwardAuth ?? route.allow) !== undefined &&
+      !routesIn(stored).some((each) => sameJson(each, route)))
 
 /** The result does not depend on the order of `routes`, or on repetitions. */
 export function withRoutes(record: HostRecord, all: readonly HostRoute[]): HostRecord {

@@ -79,6 +79,7 @@ import { patternsOfServices } from '../../../core/trust/token-limits.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
 import { claimHosts } from '../hosts.ts'
 import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
+import { findRuleWarnings } from './network-warnings.ts'
 
 export interface Deployment {
   readonly project: string
@@ -159,7 +160,8 @@ export async function decideDeployment(
     for (const { spec } of files)
       await requireUsableLogins(context, context.permissions, { ...spec, project })
   }
-  const warnings = await checkInterruptions(context, deployment, specs, all)
+  const interruptions = await checkInterruptions(context, deployment, specs, all)
+  const warnings = [...interruptions, ...(await findRuleWarnings(context.store, project, files))]
   const response = {
     number: current.number,
     services: all.map(changeOf),

@@ -1,10 +1,14 @@
 /** Warns about the names and ports of a spread project that may not lead where its author expects. */
 import { isIn, parseIpv4 } from '../../../base/network/ipv4.ts'
-import { floatingAddresses, machines, networkMembers } from '../../../core/records/keyspace.ts'
+import { floatingAddresses, machines, networkMembers, hosts } from '../../../core/records/keyspace.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import type { RecordReader } from '../../cluster-state/record-access.ts'
+import { type RecordReader, readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { DeploymentWarning } from '../types.ts'
 import type { ServiceFile } from './deployed-files.ts'
+import { statusOf } from '../../../base/machines/status.ts'
+import { listNames } from '../../../base/text/text.ts'
+import { serviceOf } from '../../../base/units/services.ts'
+import { addsProtection, claimOf } from '../../../core/proxy/host-records.ts'
 
 /** The warnings do not name the other project, which the caller may not be allowed to see. */
 export async function findNetworkWarnings(
@@ -32,6 +36,22 @@ export async function findNetworkWarnings(
         )
   }
   return warnings
+}
+
+/** A proxy keeps its rules while its machine is cut off. No record says whether a lost machine has run one. */
+export async function findRuleWarnings(store: RecordReader, project: string, files: readonly ServiceFile[]): Promise<readonly DeploymentWarning[]> {
+  for (const { service, spec } of files) {
+    for (const line of spec.overlay?.hosts ?? []) {
+      const stored = await readLocalRecord(store, hosts, line.host)
+      const claim = claimOf({ service: serviceOf(spec.name), project }, line)
+      if (stored === undefined || !addsProtection(stored.value, claim)) continue
+      const lost = (await listRecords(store, machines, 'local')).flatMap(({ value }) => statusOf(value) === 'lost' ? value.name : [])
+      if (lost.length === 0) return []
+      const reason = `if a proxy still runs on a lost machine (${listNames(lost)}), it serves ${line.host} there with the earlier rules. Bring the machine back, or switch it off`
+      return [{ service: service.name, file: spec.name, line: 0, reason }]
+    }
+  }
+  return []
 }
 
 async function readNamesOfOthers(store: RecordReader, project: string, network: string) {

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { Progress, type WaitArguments } from '../../../../src/tools/cli/compose/wait.ts'
-import { ids, putUnitState } from '../../../node/api/fixture.ts'
+import { ids, putUnitState, machine } from '../../../node/api/fixture.ts'
 import { passTime } from '../fixture.ts'
 import { db, setUpShop } from './shop.ts'
 import { revision } from '../../../../src/base/ids.ts'
@@ -53,4 +53,19 @@ t.test('a unit waits for a dependency that the same request launches', async (t)
     .flatMap(({ events }) => events)
     .flatMap((event) => (event.kind === 'put' && units.read(event.item)?.value.hold) || [])
   t.same([...new Set(holds.map(({ awaited }) => awaited))], ['shop-db@1.service'])
+})
+
+t.test('a new rule of a route gets a warning while a machine is lost', async (t) => {
+  const { compose, write, node } = await setUpShop(t)
+  const warns = async (rule: string): Promise<boolean> => {
+    write(`web: {image: "web:1", x-hosts: [{host: a.example.com, port: 80, ${rule}}]}`)
+    const { code, err } = await compose('up --no-wait')
+    t.equal(code, 0, err)
+    return /^warning: .*n2.*a\.example\.com/m.test(err)
+  }
+  await warns('')
+  t.notOk(await warns('allow: [10.0.0.0/8]'))
+  node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
+  t.notOk(await warns('allow: [10.0.0.0/8]'))
+  t.ok(await warns('allow: [10.1.0.0/16]'))
 })
