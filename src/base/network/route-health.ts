@@ -16,8 +16,9 @@ export interface RouteHealth {
   readonly cause?: FirstCause
 }
 
-export const hasOutage = ({ state }: Pick<RouteHealth, 'state'>): boolean =>
-  state === 'down' || state === 'failing'
+/** The routes whose clients get errors. Those that are down come first. */
+export const outagesIn = <Route extends Pick<RouteHealth, 'state'>>(routes: readonly Route[]): Route[] =>
+  ['down', 'failing'].flatMap((wanted) => routes.filter(({ state }) => state === wanted))
 
 export interface JudgedRoute extends RouteHealth {
   readonly owner: string

@@ -7,7 +7,7 @@ import type { ConditionType, MachineRecord } from '../../records/schemas/machine
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
-import type { JudgedRoute } from '../../../base/network/route-health.ts'
+import { type JudgedRoute, outagesIn } from '../../../base/network/route-health.ts'
 
 export interface CheckedCluster {
   readonly machines: readonly MachineRecord[]
@@ -152,11 +152,11 @@ function* checkWholeCluster(
 
 /** All routes share one finding, so that they cannot displace those of the machines. It ends up in bug reports, so it has no host name. */
 function* checkApplications({ routes, stalled }: CheckedCluster): Generator<Finding> {
-  const [first, ...others] = routes.filter(({ state }) => state === 'down')
+  const [first, ...others] = outagesIn(routes)
   if (first?.cause !== undefined) {
     const more = others.length === 0 ? '' : `; "jangada hosts" lists ${others.length} more`
-    const problem = `a host name of ${first.owner} is down: ${first.cause.text}${more}`
-    yield finding('error', 'HostDown', problem, first.cause.next)
+    const problem = `a host name of ${first.owner} is ${first.state}: ${first.cause.text}${more}`
+    yield finding('error', first.state === 'down' ? 'HostDown' : 'HostErrors', problem, first.cause.next)
   }
   if (stalled.length > 0)
     yield finding('warning', 'Stalled', `no progress with ${listNames(stalled)}`, 'jangada status')

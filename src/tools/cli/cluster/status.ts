@@ -18,7 +18,7 @@ import {
   servicesInProgress,
   serviceWarnings,
 } from './service-lines.ts'
-import { hasOutage } from '../../../base/network/route-health.ts'
+import { outagesIn } from '../../../base/network/route-health.ts'
 import { outageLines } from '../network/hosts.ts'
 import type { HostRow } from '../../../node/api/network/hosts.ts'
 import type { OperationRow } from '../../../node/api/status/operations.ts'
@@ -167,7 +167,7 @@ function clusterLines(report: Report, details: Details, nowMs: number): string[]
   return [
     ...formatColumns(rows),
     ...section('problems', [
-      ...hosts.filter(hasOutage).flatMap(outageLines),
+      ...outagesIn(hosts).flatMap(outageLines),
       ...clusterProblems(report),
       ...operationLines(operations ?? [], true, nowMs),
       ...serviceProblems(services, nowMs),

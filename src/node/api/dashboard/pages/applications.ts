@@ -14,7 +14,7 @@ import type { Overview } from '../overview.ts'
 import type { ListedUnit } from '../unit-groups.ts'
 import type { ApplicationsPage, Health, HealthCounts, ProjectPage, ServiceItem } from '../views.ts'
 import { projectHistory } from './history.ts'
-import { outagesOf } from './hosts.ts'
+import { outagesOf, outageStatesOf } from './hosts.ts'
 import { volumeItems, volumesRequest } from './lists.ts'
 import { withRuns } from './schedules.ts'
 import { requestGraphs } from './request-graphs.ts'
@@ -41,6 +41,8 @@ interface Project {
   readonly services: readonly Service[]
 }
 
+type Application = (Project | Service) & { readonly outage?: string | undefined }
+
 const healthByPhase = {
   ready: 'good',
   progressing: 'waiting',
@@ -60,8 +62,8 @@ function worstServiceOf(application: Project | Service): Service {
   return sorted.find((each) => healthOfService(each) !== 'off') ?? (sorted[0] as Service)
 }
 
-const healthOfApplication = (each: Project | Service): Health =>
-  healthOfService(worstServiceOf(each))
+const healthOfApplication = (each: Application): Health =>
+  each.outage === undefined ? healthOfService(worstServiceOf(each)) : 'bad'
 
 export const serviceNamed = ({ unitIndex, statusOf }: Overview, name: string): Service => ({
   name,
@@ -77,7 +79,7 @@ export const servicesOf = memoize((overview: Overview): readonly Service[] =>
 )
 
 /** Those with problems come first, then the projects. All viewers with the same limits share the result. */
-export const applicationsOf = memoize((overview: Overview): readonly (Project | Service)[] => {
+const sortedApplicationsOf = memoize((overview: Overview): readonly (Project | Service)[] => {
   const byProject = Map.groupBy(servicesOf(overview), ({ status }) => status?.project)
   const projects = [...byProject].flatMap(([name, services]) =>
     name === undefined ? [] : { name, services: services.toSorted(byName) },
@@ -85,6 +87,15 @@ export const applicationsOf = memoize((overview: Overview): readonly (Project | 
   const all = [...projects.toSorted(byName), ...(byProject.get(undefined) ?? [])]
   return problemsFirst(all, healthOfApplication)
 })
+
+/** An outage of a route comes before the verdict on the containers, which may all be ready. */
+export function applicationsOf(source: PageSource): readonly Application[] {
+  const all = sortedApplicationsOf(source.overview)
+  const outages = outageStatesOf(source)
+  if (outages.size === 0) return all
+  const judged = all.map((each) => ({ ...each, outage: outages.get(each.name) }))
+  return problemsFirst(judged, healthOfApplication)
+}
 
 /** The rows of the units with problems come first. */
 export const rowsOf = (units: readonly ListedUnit[]): UnitRow[] =>
@@ -154,8 +165,13 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
   }
 }
 
-export function applicationItem(source: PageSource, application: Project | Service): ServiceItem {
-  if (!('services' in application)) return serviceItem(source, application)
+export function applicationItem(source: PageSource, application: Application): ServiceItem {
+  const { outage } = application
+  const item = 'services' in application ? projectItem(source, application) : serviceItem(source, application)
+  return outage === undefined ? item : { ...item, health: 'bad', state: outage }
+}
+
+function projectItem(source: PageSource, application: Project): ServiceItem {
   const { name, services } = application
   const items = services.map((service) => serviceItem(source, service))
   const sums = <Key extends string>(all: readonly Readonly<Record<Key, number>>[]) =>
@@ -175,8 +191,8 @@ export function applicationItem(source: PageSource, application: Project | Servi
 }
 
 export function applicationsPage(source: PageSource): ApplicationsPage {
-  const { overview, query } = source
-  const listed = applicationsOf(overview).filter((application) =>
+  const { query } = source
+  const listed = applicationsOf(source).filter((application) =>
     matches(query, healthOfApplication(application), () =>
       ('services' in application ? application.services : [application]).flatMap((service) => [
         service.name,
@@ -190,22 +206,17 @@ export function applicationsPage(source: PageSource): ApplicationsPage {
 
 export function projectPage(source: PageSource): ProjectPage {
   const { name = '' } = source.query
-  const project = applicationsOf(source.overview).find(
+  const project = applicationsOf(source).find(
     (each): each is Project => 'services' in each && each.name === name,
   )
   if (project === undefined) throw unknownProjectError(name)
   const names = new Set(project.services.map((each) => each.name))
   const isOwn = (unit: string): boolean => names.has(serviceOf(unit))
   const { value: all } = source.getCached<VolumesResponse>(volumesRequest(source))
-  const outages = outagesOf(source, name)
-  const worst = outages.find(({ state }) => state === 'down') ?? outages[0]
   return {
     kind: 'project',
-    project: {
-      ...applicationItem(source, project),
-      ...(worst && { health: worst.health, state: worst.state }),
-    },
-    outages,
+    project: applicationItem(source, project),
+    outages: outagesOf(source, name),
     services: project.services.map((each) => withRuns(source, serviceItem(source, each))),
     instances: instancesOf(source, rowsOf(project.services.flatMap(({ units }) => units))),
     history: projectHistory(source, name),

@@ -89,7 +89,7 @@ function buildDetails(
     backups: backupTargetItems(source),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
     applications: pageOf(
-      applicationsOf(overview),
+      applicationsOf(source),
       1,
       (each) => applicationItem(source, each),
       applicationsMax,

@@ -1,6 +1,6 @@
 /** The page of host names. */
 import { routeText } from '../../../../base/network/proxy.ts'
-import { hasOutage } from '../../../../base/network/route-health.ts'
+import { outagesIn } from '../../../../base/network/route-health.ts'
 import type { HostRow, HostsResponse } from '../../network/hosts.ts'
 import type { CachedRequest } from '../api-cache.ts'
 import { problemsFirst } from '../health.ts'
@@ -39,10 +39,18 @@ function visibleRoutes(source: PageSource): readonly HostRow[] {
 const outagesMax = 5
 
 export const outagesOf = (source: PageSource, project: string): readonly HostItem[] =>
-  visibleRoutes(source)
-    .filter((row) => row.project === project && hasOutage(row))
+  outagesIn(visibleRoutes(source))
+    .filter((row) => row.project === project)
     .slice(0, outagesMax)
     .map(hostItem)
+
+/** The state of the worst route of each project, and of each service outside of projects, that has an outage. */
+export function outageStatesOf(source: PageSource): ReadonlyMap<string, string> {
+  const states = new Map<string, string>()
+  for (const { project, services, state } of outagesIn(visibleRoutes(source)).toReversed())
+    for (const name of project === undefined ? services : [project]) states.set(name, state)
+  return states
+}
 
 export function countHostsDown(source: PageSource): number {
   const hosts = visibleRoutes(source)
