@@ -11,10 +11,13 @@ const pauseMs = 1000
 const repeatablePosts =
   /^\/v1\/(plan|unit-changes|units\/[^/]+\/state|projects\/[^/]+\/(secrets|start|stop)|machines\/[^/]+\/(un)?drain)$/
 
+/** The first only reads, and the second has a single step. */
+const singleStepPosts = /^\/v1\/backup\/(list|task)$/
+
 function mayRepeat({ method, path, body }: OperationRequest, error: unknown): boolean {
   if (body !== undefined && Symbol.asyncIterator in body) return false
   // A request with several steps may have finished its first ones.
-  if (method === 'POST' && !repeatablePosts.test(path)) return false
+  if (method === 'POST' && !repeatablePosts.test(path) && !singleStepPosts.test(path)) return false
   if (isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')) return method === 'GET'
   return isJangadaError(error, 'JGD_NO_QUORUM') || isJangadaError(error, 'JGD_NOT_LEADER')
 }

@@ -1,5 +1,7 @@
 import t, { type Test } from 'tap'
-import { makeTestCluster } from './fixture.ts'
+import { makeTestCluster, testEnvironment } from './fixture.ts'
+import { type ErrorCode, JangadaError } from '../../../src/base/errors.ts'
+import { despiteElection } from '../../../src/tools/cli/election-wait.ts'
 
 /** Runs a command in a cluster that has a leader again after `seconds`. */
 async function duringElection(t: Test, line: string, seconds: number) {
@@ -33,4 +35,19 @@ t.test('a command waits until its timeout', async (t) => {
 
 t.test('a request that must not run twice is not repeated', async (t) => {
   t.has(await duringElection(t, 'token add', 1), { code: 1, seconds: 0 })
+})
+
+t.test('a backup and its list outlast an election, but an unknown outcome is not repeated', async (t) => {
+  const environment = { ...testEnvironment('', new Map()), stderr: () => undefined }
+  const send = (path: string, code: ErrorCode) => {
+    const errors = [new JangadaError(code, 'no leader')]
+    const wait = { environment, timeoutMs: 0, isQuiet: true, shared: {} }
+    return despiteElection(wait, { method: 'POST', path }, async () => {
+      const error = errors.pop()
+      if (error !== undefined) throw error
+    })
+  }
+  await t.resolves(send('/v1/backup/list', 'JGD_NO_QUORUM'))
+  await t.resolves(send('/v1/backup/task', 'JGD_NO_QUORUM'))
+  await t.rejects(send('/v1/backup/task', 'JGD_OUTCOME_UNKNOWN'))
 })

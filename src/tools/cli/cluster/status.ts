@@ -2,7 +2,7 @@ import { isJangadaError } from '../../../base/errors.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { imageAgeDays } from '../../../base/machines/image-manifest.ts'
 import { listNames } from '../../../base/text/text.ts'
-import type { PublicUnitRow, UnitRow } from '../../../node/api/response-schemas.ts'
+import type { PublicUnitRow, UnitRow, VolumeRow } from '../../../node/api/response-schemas.ts'
 import type { StatusReport } from '../../../node/api/status/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, countText, durationText, sizeText } from '../format.ts'
@@ -85,6 +85,8 @@ interface Details {
   readonly whatIf?: readonly string[][]
   readonly hosts?: readonly HostRow[] | undefined
   readonly operations?: readonly OperationRow[] | undefined
+  /** Read only while a machine is lost. */
+  readonly volumes?: readonly VolumeRow[] | undefined
 }
 
 function ignoreRefusal(error: unknown): undefined {
@@ -98,10 +100,12 @@ async function readDetails(
   withWhatIf: boolean,
 ): Promise<Details> {
   if (report.stale !== false) return {}
+  const hasLostMachine = report.machines.some((machine) => machine.status === 'lost')
   return {
     whatIf: withWhatIf ? await readWhatIfRows(node, report) : [],
     hosts: (await node.listHosts().catch(ignoreRefusal))?.hosts,
     operations: (await node.listOperations().catch(ignoreRefusal))?.operations,
+    volumes: hasLostMachine ? (await node.listVolumes().catch(ignoreRefusal))?.volumes : [],
   }
 }
 
@@ -134,7 +138,7 @@ function backupText({ startedMs, verifiedMs }: Report['backups'][number], nowMs:
 }
 
 function clusterLines(report: Report, details: Details, nowMs: number): string[] {
-  const { whatIf = [], hosts = [], operations } = details
+  const { whatIf = [], hosts = [], volumes = [], operations } = details
   const { node, leader, members, machines, services, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
@@ -168,7 +172,7 @@ function clusterLines(report: Report, details: Details, nowMs: number): string[]
     ...formatColumns(rows),
     ...section('problems', [
       ...outagesIn(hosts).flatMap(outageLines),
-      ...clusterProblems(report),
+      ...clusterProblems(report, volumes),
       ...operationLines(operations ?? [], true, nowMs),
       ...serviceProblems(services, nowMs),
     ]),
@@ -228,16 +232,23 @@ const rebootingLines = (report: Report): string[] =>
     .filter(({ id }) => report.maintenance.rebooting.includes(id))
     .map(({ name }) => `${name} reboots in its turn`)
 
-const absenceProblems = ({ machines, maintenance }: Report): string[] =>
+const hasReadyCopy = ({ copies }: VolumeRow): boolean =>
+  copies?.standbys.some(({ isReady, ageMs }) => isReady && ageMs !== undefined) === true
+
+const absenceProblems = ({ machines, maintenance }: Report, volumes: readonly VolumeRow[]): string[] =>
   machines.flatMap((machine) => {
     if (machine.status !== 'lost' || maintenance.rebooting.includes(machine.id)) return []
     const argument = shellSafeMachineName(machine)
+    const copied = volumes.find((each) => each.machine === machine.id && hasReadyCopy(each))
+    const remedy = copied
+      ? `continue with a copy of its data: jangada volume failover ${copied.name}`
+      : `remove it with "jangada machine rm ${argument} --force"`
     return maintenance.drained.includes(machine.id)
       ? `${machine.name} is drained, and sends no heartbeats: switch it on, then run "jangada machine undrain ${argument}"`
-      : `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${argument} --force"`
+      : `${machine.name} is lost: start it again, or ${remedy}`
   })
 
-function clusterProblems(report: Report): string[] {
+function clusterProblems(report: Report, volumes: readonly VolumeRow[]): string[] {
   const { stale, store, machines, addresses, backups } = report
   const ready = machines.filter((machine) => machine.status === 'ready')
   return [
@@ -254,7 +265,7 @@ function clusterProblems(report: Report): string[] {
       ? ['a backup, its verification or its cleanup has failed; see jangada backup ls']
       : []),
     ...maintenanceLines(report, 'failed', 'has stopped'),
-    ...absenceProblems(report),
+    ...absenceProblems(report, volumes),
     ...ready.flatMap((machine) =>
       machine.conditions.map(
         ({ type, status: value, reason }) =>
