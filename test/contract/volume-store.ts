@@ -99,7 +99,10 @@ async function installs(t: Test, subject: VolumeStoreSubject, isPooled: boolean)
   } else await store.deleteTree(id)
   t.equal(await treeOf(store, id), undefined)
   t.same(await asideOf(last), [name])
-  t.match((await store.list()).aside.find((each) => each.id === last), { cause: isPooled ? 'takeover' : 'operation', sinceMs: Number })
+  t.match(
+    (await store.list()).aside.find((each) => each.id === last),
+    { cause: isPooled ? 'takeover' : 'operation', sinceMs: Number },
+  )
 }
 
 async function refusesCutArchives(t: Test, subject: VolumeStoreSubject): Promise<void> {

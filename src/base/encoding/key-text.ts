@@ -18,7 +18,8 @@ const textOfByte = Array.from({ length: 256 }, (_, byte) =>
 /** Throws JGD_BAD_REQUEST. */
 export function keyOfText(text: string): string {
   if (!special.test(text)) return text
-  if (!text.isWellFormed()) throw new JangadaError('JGD_BAD_REQUEST', 'a key must be well-formed Unicode')
+  if (!text.isWellFormed())
+    throw new JangadaError('JGD_BAD_REQUEST', 'a key must be well-formed Unicode')
   const byteOf = (_: string, hex: string): string => String.fromCharCode(parseInt(hex, 16))
   return toLatin1(utf8(text)).replace(escapes, byteOf)
 }

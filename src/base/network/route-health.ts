@@ -17,7 +17,9 @@ export interface RouteHealth {
 }
 
 /** The routes whose clients get errors. Those that are down come first. */
-export const outagesIn = <Route extends Pick<RouteHealth, 'state'>>(routes: readonly Route[]): Route[] =>
+export const outagesIn = <Route extends Pick<RouteHealth, 'state'>>(
+  routes: readonly Route[],
+): Route[] =>
   ['down', 'failing'].flatMap((wanted) => routes.filter(({ state }) => state === wanted))
 
 export interface JudgedRoute extends RouteHealth {

@@ -20,9 +20,11 @@ export const routesIn = ({ routes, service }: HostRecord): readonly HostRoute[] 
 
 /** Whether `claim` protects a route in a way that `stored` does not. */
 export const addsProtection = (stored: HostRecord, claim: HostRecord): boolean =>
-  routesIn(claim).some((route) =>
+  routesIn(claim).some(
+    (route) =>
       (route.login ?? route.forwardAuth ?? route.allow) !== undefined &&
-      !routesIn(stored).some((each) => sameJson(each, route)))
+      !routesIn(stored).some((each) => sameJson(each, route)),
+  )
 
 /** The result does not depend on the order of `routes`, or on repetitions. */
 export function withRoutes(record: HostRecord, all: readonly HostRoute[]): HostRecord {

@@ -31,7 +31,10 @@ export class Dependencies {
   readonly #requestOf: (service: string) => ServiceRequest
   readonly #results = new Map<string, DependencyWait | undefined>()
 
-  constructor(replicasOf: (service: string) => Rows<Replica>, requestOf: (service: string) => ServiceRequest) {
+  constructor(
+    replicasOf: (service: string) => Rows<Replica>,
+    requestOf: (service: string) => ServiceRequest,
+  ) {
     this.#requestOf = requestOf
     this.#replicasOf = replicasOf
   }
@@ -82,8 +85,15 @@ export class Dependencies {
 }
 
 /** A request reaches each service in its own step, so a dependency may be about to be launched. */
-function launchWait(name: string, kind: StartCondition['kind'], { record, status }: ServiceRequest): DependencyWait {
-  const isRequested = record?.kind === 'counted' && record.desired === 'launched' && record.request !== status?.applied
+function launchWait(
+  name: string,
+  kind: StartCondition['kind'],
+  { record, status }: ServiceRequest,
+): DependencyWait {
+  const isRequested =
+    record?.kind === 'counted' &&
+    record.desired === 'launched' &&
+    record.request !== status?.applied
   const [awaited] = isRequested && record.name === name ? replicaNames(name, record.replicas) : []
   if (awaited === undefined)
     return { reason: `needs ${name}, which is not launched`, needsUser: true }

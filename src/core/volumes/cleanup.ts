@@ -92,7 +92,8 @@ function cleanupOfTree(tree: Tree, input: CleanupInput): Cleanup[] {
   const outside = volumes.filter((name) => !sets.some((set) => set.volumes.includes(name)))
   const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
   const setAside = (cause: AsideCause): Cleanup[] => [{ kind: 'setTreeAside', id, cause }]
-  if (successor !== undefined) return setAside(successor.kind === 'failover' ? 'takeover' : 'operation')
+  if (successor !== undefined)
+    return setAside(successor.kind === 'failover' ? 'takeover' : 'operation')
   if (foreign(outside, input).length < outside.length) return []
   if (phase === 'failed') return setAside('operation')
   // The machine may have been away for longer than the record of an operation lasts.

@@ -24,7 +24,10 @@ export const withFailoverHeaders = (context: ApiContext, group: RouteGroup): Rou
   })),
   toErrorBody: (error, request, reply) => {
     // A machine that is cut off or was removed cannot even check the caller, unless its copy of the store has the token.
-    const isUnchecked = request.caller === undefined && isJangadaError(error) && (error.status >= 500 || isJangadaError(error.cause, 'JGD_NO_QUORUM'))
+    const isUnchecked =
+      request.caller === undefined &&
+      isJangadaError(error) &&
+      (error.status >= 500 || isJangadaError(error.cause, 'JGD_NO_QUORUM'))
     if (isUnchecked && request.headers?.[requireQuorumHeader] !== undefined)
       reply.headers({ [requireQuorumHeader]: 'refused' })
     return group.toErrorBody(error, request, reply)

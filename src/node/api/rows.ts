@@ -405,7 +405,11 @@ const lostMessage = 'the machine is lost, and the state of the unit is unknown'
 const isReady = (records: ClusterRecords, machine: string): boolean =>
   records.machines.get(machine)?.status === 'ready'
 
-export const reportedStateOf = ({ states, rebooted }: ClusterRecords, machine: string | null, unit: string): UnitStateRecord | undefined =>
+export const reportedStateOf = (
+  { states, rebooted }: ClusterRecords,
+  machine: string | null,
+  unit: string,
+): UnitStateRecord | undefined =>
   machine === rebooted ? undefined : states.get(`${machine}/${unit}`)
 
 /** The first of the unit's volumes that exists on a machine. */

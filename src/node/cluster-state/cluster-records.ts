@@ -65,7 +65,10 @@ interface OwnBoot {
 }
 
 /** This node's machine, if its records are from an earlier boot. Without a quorum, nobody can correct its unit states. */
-export const findRebooted = ({ machineId = '', bootId }: OwnBoot, machines: ClusterRecords['machines']): string | undefined =>
+export const findRebooted = (
+  { machineId = '', bootId }: OwnBoot,
+  machines: ClusterRecords['machines'],
+): string | undefined =>
   bootId !== undefined && machines.get(machineId)?.bootId !== bootId ? machineId : undefined
 
 /**

@@ -22,7 +22,10 @@ export function isKeyRefusal(error: unknown): boolean {
 export function noMemberError(cause: unknown): JangadaError {
   const why = cause === undefined ? 'no member is known' : describeError(cause)
   const hint = 'this machine was removed from the cluster. To join it again: jangada docs machines'
-  return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, { cause, ...(isKeyRefusal(cause) && { hint }) })
+  return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, {
+    cause,
+    ...(isKeyRefusal(cause) && { hint }),
+  })
 }
 
 export const notLeaderError = (): JangadaError =>

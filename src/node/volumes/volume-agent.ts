@@ -405,7 +405,12 @@ export class VolumeAgent {
       steps: steps.slice(0, volumeOperationsMax),
       aside: aside
         .slice(0, reportItemsMax)
-        .map(({ path, sinceMs, cause, volumes }) => ({ path, sinceMs, cause, volumes: volumes.slice(0, volumesTogetherMax) })),
+        .map(({ path, sinceMs, cause, volumes }) => ({
+          path,
+          sinceMs,
+          cause,
+          volumes: volumes.slice(0, volumesTogetherMax),
+        })),
     }
   }
 

@@ -329,9 +329,12 @@ function readResponseByte(
 function refusalOf(byte: number | undefined): StreamError {
   const isKeyRefused = byte === refusalBytes.JGD_KEY_UNKNOWN
   const reason = isKeyRefused
-      ? 'JGD_KEY_UNKNOWN: the cluster does not know this key'
-      : 'JGD_WRONG_CLUSTER: this certificate belongs to another cluster'
-  return new StreamError(isKeyRefused ? 'key-refused' : 'refused', `the peer refused the connection (${reason})`)
+    ? 'JGD_KEY_UNKNOWN: the cluster does not know this key'
+    : 'JGD_WRONG_CLUSTER: this certificate belongs to another cluster'
+  return new StreamError(
+    isKeyRefused ? 'key-refused' : 'refused',
+    `the peer refused the connection (${reason})`,
+  )
 }
 
 function toStreamError(error: Error, to: StreamAddress): StreamError {

@@ -106,7 +106,8 @@ export class StreamError extends Error {
    * `refused`: the peer is up and refuses the connection. `untrusted`: the peer failed to prove its identity.
    * `key-refused`: the peer's records are current, and do not list this machine's key.
    */
-  readonly reason: 'unreachable' | 'timeout' | 'slow' | 'refused' | 'key-refused' | 'untrusted' | 'closed'
+  readonly reason:
+    'unreachable' | 'timeout' | 'slow' | 'refused' | 'key-refused' | 'untrusted' | 'closed'
 
   constructor(reason: StreamError['reason'], message: string, cause?: unknown) {
     super(message, { cause })

@@ -17,7 +17,8 @@ const stepsOf = (input: Partial<CleanupInput>) =>
     isNeeded: () => false,
     ...input,
   })
-const cleanup = (input: Partial<CleanupInput>): string[] => stepsOf(input).map(({ kind, id }) => `${kind} ${id}`)
+const cleanup = (input: Partial<CleanupInput>): string[] =>
+  stepsOf(input).map(({ kind, id }) => `${kind} ${id}`)
 const tree = { id: treeId, isPooled: true, wasInstalled: true, volumes: ['data'] }
 const snapshots = ['1-1-1', '1-2-2'].map((id) => ({ set: setId, id }))
 

@@ -37,17 +37,20 @@ t.test('a request that must not run twice is not repeated', async (t) => {
   t.has(await duringElection(t, 'token add', 1), { code: 1, seconds: 0 })
 })
 
-t.test('a backup and its list outlast an election, but an unknown outcome is not repeated', async (t) => {
-  const environment = { ...testEnvironment('', new Map()), stderr: () => undefined }
-  const send = (path: string, code: ErrorCode) => {
-    const errors = [new JangadaError(code, 'no leader')]
-    const wait = { environment, timeoutMs: 0, isQuiet: true, shared: {} }
-    return despiteElection(wait, { method: 'POST', path }, async () => {
-      const error = errors.pop()
-      if (error !== undefined) throw error
-    })
-  }
-  await t.resolves(send('/v1/backup/list', 'JGD_NO_QUORUM'))
-  await t.resolves(send('/v1/backup/task', 'JGD_NO_QUORUM'))
-  await t.rejects(send('/v1/backup/task', 'JGD_OUTCOME_UNKNOWN'))
-})
+t.test(
+  'a backup and its list outlast an election, but an unknown outcome is not repeated',
+  async (t) => {
+    const environment = { ...testEnvironment('', new Map()), stderr: () => undefined }
+    const send = (path: string, code: ErrorCode) => {
+      const errors = [new JangadaError(code, 'no leader')]
+      const wait = { environment, timeoutMs: 0, isQuiet: true, shared: {} }
+      return despiteElection(wait, { method: 'POST', path }, async () => {
+        const error = errors.pop()
+        if (error !== undefined) throw error
+      })
+    }
+    await t.resolves(send('/v1/backup/list', 'JGD_NO_QUORUM'))
+    await t.resolves(send('/v1/backup/task', 'JGD_NO_QUORUM'))
+    await t.rejects(send('/v1/backup/task', 'JGD_OUTCOME_UNKNOWN'))
+  },
+)

@@ -156,7 +156,12 @@ function* checkApplications({ routes, stalled }: CheckedCluster): Generator<Find
   if (first?.cause !== undefined) {
     const more = others.length === 0 ? '' : `; "jangada hosts" lists ${others.length} more`
     const problem = `a host name of ${first.owner} is ${first.state}: ${first.cause.text}${more}`
-    yield finding('error', first.state === 'down' ? 'HostDown' : 'HostErrors', problem, first.cause.next)
+    yield finding(
+      'error',
+      first.state === 'down' ? 'HostDown' : 'HostErrors',
+      problem,
+      first.cause.next,
+    )
   }
   if (stalled.length > 0)
     yield finding('warning', 'Stalled', `no progress with ${listNames(stalled)}`, 'jangada status')

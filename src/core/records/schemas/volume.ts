@@ -190,7 +190,12 @@ export const volumeStoreSchema = Type.Object({
   lastRounds: Type.Optional(Type.Array(lastRound, { maxItems: volumeSetsMax })),
   /** Data that was set aside. */
   aside: Type.Array(
-    Type.Object({ path: text, sinceMs: timeMs, cause: Type.Enum(asideCauses), volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }) }),
+    Type.Object({
+      path: text,
+      sinceMs: timeMs,
+      cause: Type.Enum(asideCauses),
+      volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
+    }),
     { maxItems: reportItemsMax },
   ),
 })

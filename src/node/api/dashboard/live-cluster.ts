@@ -69,7 +69,10 @@ export class LiveCluster {
    * `onChange` is called after a change, once the units' table rows are up to date. It is not called for
    * changes that affect only job progress or job instances.
    */
-  constructor(context: Pick<ApiContext, 'store' | 'clock' | 'log' | 'machineId' | 'bootId'>, onChange: () => void) {
+  constructor(
+    context: Pick<ApiContext, 'store' | 'clock' | 'log' | 'machineId' | 'bootId'>,
+    onChange: () => void,
+  ) {
     this.#context = context
     this.#slices = new TimeSlices(context.clock)
     this.#onChange = onChange

@@ -75,7 +75,9 @@ export function* statesYielding(records: ClusterRecords): Generator<undefined, U
   const known = yield* filterYielding(
     records.states.values(),
     ({ unit, machine }) =>
-      records.units.has(unit) && records.machines.get(machine)?.status === 'ready',
+      records.units.has(unit) &&
+      records.machines.get(machine)?.status === 'ready' &&
+      machine !== records.rebooted,
   )
   return yield* sortYielding(
     known,

@@ -99,7 +99,12 @@ const readQuery = Type.Object({
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
   ),
   after: Type.Optional(string('The last key of the previous page.')),
-  afterEncoding: Type.Optional(withDescription(kvEncodingSchema, 'How `after` is encoded. In base64, any key fits into a URL.')),
+  afterEncoding: Type.Optional(
+    withDescription(
+      kvEncodingSchema,
+      'How `after` is encoded. In base64, any key fits into a URL.',
+    ),
+  ),
 })
 const putQuery = Type.Object({ ...selectionQuery, lease: leaseField })
 const putSchema = Type.Object(
@@ -269,7 +274,8 @@ function rangeFrom(
   selection: Selection,
   { limit, revision: at, after, afterEncoding, keysOnly }: ReadRequest['query'],
 ): RangeRequest {
-  const key = after === undefined ? selection.key : pageStart(selection, keyOf(after, afterEncoding))
+  const key =
+    after === undefined ? selection.key : pageStart(selection, keyOf(after, afterEncoding))
   const range: RangeRequest = {
     ...selection,
     key,

@@ -82,22 +82,30 @@ export const publicServiceRow = ({ registryDigest: _digest, ...row }: ServiceRow
   row.waitsFor === undefined ? row : { ...row, waitsFor: { ...row.waitsFor, reason: '' } }
 
 /** The units that a limited caller may see, by service. */
-export function* ownUnitsYielding({ visible }: VisibleRecords): Generator<undefined, ReadonlyMap<string, readonly UnitRow[]>> {
+export function* ownUnitsYielding({
+  visible,
+}: VisibleRecords): Generator<undefined, ReadonlyMap<string, readonly UnitRow[]>> {
   return yield* groupYielding(yield* unitRowsYielding(visible), ({ name }) => serviceOf(name))
 }
 
 /** The service as if it had only `units`. Its own counts and phase would tell about the others. */
-function narrowedRow({ name, phase, waitsFor, lastRestart }: ServiceRow, units: readonly UnitRow[]): ServiceRow {
+function narrowedRow(
+  { name, phase, waitsFor, lastRestart }: ServiceRow,
+  units: readonly UnitRow[],
+): ServiceRow {
   const launched = units.filter(({ desired }) => desired === 'launched')
   const countOf = (matches: (row: UnitRow) => boolean): number =>
     new Set(launched.filter(matches).map((row) => row.name)).size
   const counts = {
     wanted: countOf(() => true),
     updated: countOf((row) => row.isOutdated !== true),
-    ready: countOf((row) => hasHealthyContainer(row) || isActiveAndHealthy(row) || hasCompleted(row)),
+    ready: countOf(
+      (row) => hasHealthyContainer(row) || isActiveAndHealthy(row) || hasCompleted(row),
+    ),
   }
   const row = { name, counts, ...(lastRestart && { lastRestart }) }
-  if (waitsFor && units.some((each) => each.name === waitsFor.unit)) return { ...row, phase, waitsFor }
+  if (waitsFor && units.some((each) => each.name === waitsFor.unit))
+    return { ...row, phase, waitsFor }
   if (counts.wanted === 0) return { ...row, phase: 'stopped' }
   if (Math.min(counts.ready, counts.updated) === counts.wanted) return { ...row, phase: 'ready' }
   return { ...row, phase: isStuck({ phase }) ? phase : 'progressing' }

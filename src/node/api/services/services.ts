@@ -11,7 +11,13 @@ import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
 import { boolean, unitPrefixes } from '../fields.ts'
 import { readScheduleRow } from '../jobs/schedules.ts'
-import { hasAccess, type Permissions, readUnitVisibility, selectionFor, readVisibleRecords } from '../../workloads/permissions.ts'
+import {
+  hasAccess,
+  type Permissions,
+  readUnitVisibility,
+  selectionFor,
+  readVisibleRecords,
+} from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -29,7 +35,15 @@ import {
   type ServicesResponse,
 } from './response-schemas.ts'
 import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
-import { historyRow, publicServiceRow, readSchedulesFor, readServiceRows, scheduleOf, visibleServiceRows, ownUnitsYielding } from './rows.ts'
+import {
+  historyRow,
+  publicServiceRow,
+  readSchedulesFor,
+  readServiceRows,
+  scheduleOf,
+  visibleServiceRows,
+  ownUnitsYielding,
+} from './rows.ts'
 import { namesRoute } from './names.ts'
 import { withUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
@@ -166,7 +180,9 @@ async function visibleRows(
   const visibility = await readUnitVisibility(store, permissions, names)
   const ownUnits = rows.every(({ name }) => visibility.isVisible(name))
     ? new Map()
-    : await new TimeSlices(context.clock).runToEnd(ownUnitsYielding(await readVisibleRecords(context, permissions)))
+    : await new TimeSlices(context.clock).runToEnd(
+        ownUnitsYielding(await readVisibleRecords(context, permissions)),
+      )
   const visible = visibleServiceRows(rows, visibility, ownUnits)
   return permissions.hasOnlyMonitorScope ? visible.map(publicServiceRow) : visible
 }

@@ -64,7 +64,8 @@ export const volumeStoreRowSchema = namedSchema('VolumeStore', 'The data on one 
   ...fieldsOf(volumeStoreSchema, {
     pool: 'The space in its pool.',
     poolProblem: 'Why the machine cannot use a pool.',
-    aside: 'Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.',
+    aside:
+      'Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.',
   }),
 })
 

@@ -1,6 +1,11 @@
 /** Warns about the names and ports of a spread project that may not lead where its author expects. */
 import { isIn, parseIpv4 } from '../../../base/network/ipv4.ts'
-import { floatingAddresses, machines, networkMembers, hosts } from '../../../core/records/keyspace.ts'
+import {
+  floatingAddresses,
+  machines,
+  networkMembers,
+  hosts,
+} from '../../../core/records/keyspace.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type RecordReader, readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { DeploymentWarning } from '../types.ts'
@@ -39,13 +44,19 @@ export async function findNetworkWarnings(
 }
 
 /** A proxy keeps its rules while its machine is cut off. No record says whether a lost machine has run one. */
-export async function findRuleWarnings(store: RecordReader, project: string, files: readonly ServiceFile[]): Promise<readonly DeploymentWarning[]> {
+export async function findRuleWarnings(
+  store: RecordReader,
+  project: string,
+  files: readonly ServiceFile[],
+): Promise<readonly DeploymentWarning[]> {
   for (const { service, spec } of files) {
     for (const line of spec.overlay?.hosts ?? []) {
       const stored = await readLocalRecord(store, hosts, line.host)
       const claim = claimOf({ service: serviceOf(spec.name), project }, line)
       if (stored === undefined || !addsProtection(stored.value, claim)) continue
-      const lost = (await listRecords(store, machines, 'local')).flatMap(({ value }) => statusOf(value) === 'lost' ? value.name : [])
+      const lost = (await listRecords(store, machines, 'local')).flatMap(({ value }) =>
+        statusOf(value) === 'lost' ? value.name : [],
+      )
       if (lost.length === 0) return []
       const reason = `if a proxy still runs on a lost machine (${listNames(lost)}), it serves ${line.host} there with the earlier rules. Bring the machine back, or switch it off`
       return [{ service: service.name, file: spec.name, line: 0, reason }]

@@ -51,7 +51,9 @@ const add = defineCommand({
       ...(unit !== undefined && { unit }),
     }
     const silence = await node.addSilence(request).catch(async (error: unknown) => {
-      throw unit !== undefined && isJangadaError(error) ? await withNearestName(node, unit, error) : error
+      throw unit !== undefined && isJangadaError(error)
+        ? await withNearestName(node, unit, error)
+        : error
     })
     printResult(args, silence, [
       `Alerts with ${matchersText(silence)} are silenced for ${durationText(silence.leftMs)}`,

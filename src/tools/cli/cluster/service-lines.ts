@@ -28,7 +28,11 @@ export function serviceCounts(services: readonly ServiceRow[]): string[][] {
 export const serviceProblems = (services: readonly ServiceRow[], nowMs: number): string[] =>
   services
     .filter((service) => isStuck(service) || isStalled(service))
-    .flatMap((service) => [stateText(service, nowMs), ...(service.waitsFor?.isOldServing ? ['  the old container still serves'] : []), `  next: ${nextStepOf(service)}`])
+    .flatMap((service) => [
+      stateText(service, nowMs),
+      ...(service.waitsFor?.isOldServing ? ['  the old container still serves'] : []),
+      `  next: ${nextStepOf(service)}`,
+    ])
 
 export const servicesInProgress = (services: readonly ServiceRow[], nowMs: number): string[] =>
   services

@@ -235,7 +235,10 @@ const rebootingLines = (report: Report): string[] =>
 const hasReadyCopy = ({ copies }: VolumeRow): boolean =>
   copies?.standbys.some(({ isReady, ageMs }) => isReady && ageMs !== undefined) === true
 
-const absenceProblems = ({ machines, maintenance }: Report, volumes: readonly VolumeRow[]): string[] =>
+const absenceProblems = (
+  { machines, maintenance }: Report,
+  volumes: readonly VolumeRow[],
+): string[] =>
   machines.flatMap((machine) => {
     if (machine.status !== 'lost' || maintenance.rebooting.includes(machine.id)) return []
     const argument = shellSafeMachineName(machine)

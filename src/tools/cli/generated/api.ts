@@ -3068,6 +3068,8 @@ export interface ProjectRow {
       awaited?: string
       /** @pattern ^[0-9a-f]{32}$ */
       lostMachine?: string
+      isMachineFault?: true
+      isOldServing?: true
       /** @maxLength 1024 */
       reason: string
     }
@@ -4041,6 +4043,8 @@ export interface ServiceRow {
     awaited?: string
     /** @pattern ^[0-9a-f]{32}$ */
     lostMachine?: string
+    isMachineFault?: true
+    isOldServing?: true
     /** @maxLength 1024 */
     reason: string
   }
@@ -4307,6 +4311,8 @@ export interface ServicesResponse {
       awaited?: string
       /** @pattern ^[0-9a-f]{32}$ */
       lostMachine?: string
+      isMachineFault?: true
+      isOldServing?: true
       /** @maxLength 1024 */
       reason: string
     }
@@ -5434,12 +5440,15 @@ export interface VolumeStore {
    */
   poolProblem?: string
   /**
-   * Old data that was set aside. Each directory has a subdirectory for each volume.
+   * Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.
    * @maxItems 128
    */
   aside: readonly {
     /** @maxLength 1024 */
     path: string
+    /** @min 0 */
+    sinceMs: number
+    cause: 'operation' | 'takeover' | 'forgotten'
     /** @maxItems 48 */
     volumes: readonly string[]
   }[]
@@ -5562,6 +5571,8 @@ export abstract class Operations {
       revision?: number
       /** The last key of the previous page. */
       after?: string
+      /** How `after` is encoded. In base64, any key fits into a URL. */
+      afterEncoding?: KvEncoding
     }>,
   ): Promise<KvGetResponse | KvListResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv`, query })

@@ -68,7 +68,12 @@ async function readPages(
 ): Promise<KvListResponse> {
   const { prefix, limit = Infinity } = args
   const items: KvItem[] = []
-  let query = { prefix, ...readQuery(args), keysOnly: !withValues, afterEncoding: 'base64' as const }
+  let query = {
+    prefix,
+    ...readQuery(args),
+    keysOnly: !withValues,
+    afterEncoding: 'base64' as const,
+  }
   for (;;) {
     const last = items.at(-1)
     const after = last && toBase64(fromLatin1(keyOfText(last.key)))

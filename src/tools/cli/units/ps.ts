@@ -91,7 +91,10 @@ const serviceColumns: readonly Column<Service>[] = [
 
 /** Without a quorum, no leader judges the services. */
 const staleServiceColumns = serviceColumns.map((column): Column<Service> =>
-  column.name === 'status' ? { name: 'status', cell: (row) => `unknown, was ${phaseText(row)}` } : column)
+  column.name === 'status'
+    ? { name: 'status', cell: (row) => `unknown, was ${phaseText(row)}` }
+    : column,
+)
 
 function unitStatusText(row: ServiceUnit): string {
   if (row.oldRun?.isReady) return `${subStateText(row)},old-serves`

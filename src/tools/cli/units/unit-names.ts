@@ -108,7 +108,11 @@ export async function requireExistingName(node: NodeClient, word: string): Promi
 }
 
 /** If `error` says that `unit` does not exist, adds the name that was probably meant. */
-export async function withNearestName(node: NodeClient, unit: string, error: JangadaError): Promise<JangadaError> {
+export async function withNearestName(
+  node: NodeClient,
+  unit: string,
+  error: JangadaError,
+): Promise<JangadaError> {
   if (error.code !== 'JGD_UNIT_UNKNOWN') return error
   const word = shortNameOf(unit)
   // The command may have changed other units, and must report that even if the node is gone.

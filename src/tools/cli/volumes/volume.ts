@@ -50,7 +50,10 @@ function notesOf({ volumes, stores }: VolumesResponse, nowMs: number): string[] 
     [
       pool && `pool: ${sizeText(pool.usedBytes)} used, ${sizeText(pool.freeBytes)} free`,
       poolProblem && `pool: ${poolProblem}`,
-      ...aside.map(({ path, volumes: names, sinceMs, cause }) => `old data of ${volumesText(names)} is in ${path} (set aside ${agoText(sinceMs, nowMs)} ${asideTexts[cause]})`),
+      ...aside.map(
+        ({ path, volumes: names, sinceMs, cause }) =>
+          `old data of ${volumesText(names)} is in ${path} (set aside ${agoText(sinceMs, nowMs)} ${asideTexts[cause]})`,
+      ),
     ].flatMap((note) => (note ? `${machineName}: ${note}` : [])),
   )
   return [...onVolumes, ...onMachines]
@@ -117,7 +120,8 @@ const ls = defineCommand({
     const response = await node.listVolumes()
     if (args.json) return printJson(args.environment, response)
     printTable(args, columns(args.environment.wallMs()), response.volumes, 'no named volumes')
-    const notes = args.legend && args.fields === undefined ? notesOf(response, args.environment.wallMs()) : []
+    const notes =
+      args.legend && args.fields === undefined ? notesOf(response, args.environment.wallMs()) : []
     if (notes.length > 0) args.environment.printLines(['', ...notes])
   },
 })

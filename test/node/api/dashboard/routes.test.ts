@@ -384,7 +384,10 @@ t.test('pages show readers the routes that are failing or down', async (t) => {
   const client = withToken(await createTokenText(node, 'read', { project: 'shop' }))
   const outages = [{ state: 'failing', health: 'bad' }, { state: 'down' }]
   const { screen, text } = await open(node, '/project?name=shop', client)
-  t.match(screen.view.page, { project: { state: 'down', health: 'bad' }, outages: outages.toReversed() })
+  t.match(screen.view.page, {
+    project: { state: 'down', health: 'bad' },
+    outages: outages.toReversed(),
+  })
   t.match(text.replaceAll(/<[^>]*>/g, ''), 'shop.example.com is failing')
   t.match((await open(node, '/hosts', client)).screen.view.page, {
     hosts: { items: [...outages, { state: 'up', certificate: { note: /^$/ } }] },
@@ -392,10 +395,10 @@ t.test('pages show readers the routes that are failing or down', async (t) => {
   t.notMatch((await open(node, '/project?name=shop', anonymous)).text, 'shop.example.com')
 
   const host = 'shop.example.com'
-  node.store.put(
-    keyspace.hosts.put({ v: 1, host, service: unit, project: 'shop' }, host),
-    { kind: 'delete', key: keyspace.hosts.key('mail.example.com') },
-  )
+  node.store.put(keyspace.hosts.put({ v: 1, host, service: unit, project: 'shop' }, host), {
+    kind: 'delete',
+    key: keyspace.hosts.key('mail.example.com'),
+  })
   const reader = withToken(await createTokenText(node, 'deploy', { project: 'shop' }))
   t.match((await open(node, '/applications', reader)).screen.view.page, {
     applications: { items: [{ name: 'shop', state: 'failing', health: 'bad' }] },

@@ -102,7 +102,11 @@ export class SimulatedVolumeStore implements VolumeStore {
   readonly #random: SeededRandom
 
   /** `clock` is the clock of the process that uses the store. */
-  constructor(engine: SimulatedEngine, clock: Pick<Clock, 'after' | 'wallMs'>, random: SeededRandom) {
+  constructor(
+    engine: SimulatedEngine,
+    clock: Pick<Clock, 'after' | 'wallMs'>,
+    random: SeededRandom,
+  ) {
     this.#engine = engine
     this.#tools = engine.volumeTools
     this.#clock = clock
@@ -128,7 +132,12 @@ export class SimulatedVolumeStore implements VolumeStore {
       snapshots: [...disk.snapshots.values()].map(({ set, id }) => ({ set, id })),
       aside: [...disk.aside].map(([id, directories]) => {
         const volumes = [...directories.keys()].filter((name) => !name.includes(' ')).toSorted()
-        return { id, path: `/var/lib/jangada/volumes/aside/${id}`, volumes, ...disk.asideFacts.get(id)! }
+        return {
+          id,
+          path: `/var/lib/jangada/volumes/aside/${id}`,
+          volumes,
+          ...disk.asideFacts.get(id)!,
+        }
       }),
       ...(disk.pool === 'mounted' && { pool: { usedBytes, freeBytes } }),
     }

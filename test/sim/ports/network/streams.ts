@@ -299,7 +299,8 @@ export class SimulatedStreams implements PeerStreams {
     const listener = this.#endpoints.listeners.get(`${host}:${to.port}`)
     if (listener === undefined) return fail('unreachable', 'connection refused')
     const serverPeer = this.checkIdentity(listener.owner.#identity, to.host)
-    if (typeof serverPeer === 'string') return fail('untrusted', 'the peer has no valid certificate')
+    if (typeof serverPeer === 'string')
+      return fail('untrusted', 'the peer has no valid certificate')
     const clientPeer = listener.owner.checkIdentity(
       this.#identity,
       this.#endpoints.addressOf(this.host),
@@ -315,7 +316,10 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   /** Checks the identity that the other side presents, as the real handshake does. */
-  checkIdentity(presented: SimulatedIdentity, remoteAddress: string): PeerIdentity | 'refused' | 'key-refused' {
+  checkIdentity(
+    presented: SimulatedIdentity,
+    remoteAddress: string,
+  ): PeerIdentity | 'refused' | 'key-refused' {
     const { certificatePem } = presented
     const facts = readUncheckedFacts(certificatePem)
     if (facts === undefined || facts.clusterId !== this.#identity.clusterId) return 'refused'
@@ -326,8 +330,7 @@ export class SimulatedStreams implements PeerStreams {
     if (status === 'refused') return 'key-refused'
     const isTrusted =
       status === 'listed' ||
-      (
-        readSimulatedCertificate(certificatePem, this.#identity.caCertificatePem) !== undefined)
+      readSimulatedCertificate(certificatePem, this.#identity.caCertificatePem) !== undefined
     return isTrusted ? peer : 'refused'
   }
 

@@ -167,7 +167,8 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
 
 export function applicationItem(source: PageSource, application: Application): ServiceItem {
   const { outage } = application
-  const item = 'services' in application ? projectItem(source, application) : serviceItem(source, application)
+  const item =
+    'services' in application ? projectItem(source, application) : serviceItem(source, application)
   return outage === undefined ? item : { ...item, health: 'bad', state: outage }
 }
 
