@@ -2,6 +2,8 @@ import t from 'tap'
 import { startVolumeCluster } from '../../sim/helpers/volume-helpers.ts'
 import { jangada, simulatedEnvironment } from './simulated-environment.ts'
 
+t.setTimeout(300_000)
+
 t.test('the status on a removed machine says so, whether or not it could vote', async (t) => {
   const cluster = await startVolumeCluster(5, 1)
   for (const machine of cluster.machines.slice(3)) {

@@ -4,7 +4,7 @@
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
-import { readAtMost, toLatin1 } from '../../../base/encoding/bytes.ts'
+import { fromHex, readAtMost, toLatin1 } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { faultOfRange, faultOfTransaction } from '../../../core/store/check.ts'
 import {
@@ -51,7 +51,7 @@ import {
 import { keyOfText } from '../../../base/encoding/key-text.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
-import { string } from '../fields.ts'
+import { oneOf, string } from '../fields.ts'
 import { content, withDescription } from '../responses.ts'
 
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
@@ -99,12 +99,7 @@ const readQuery = Type.Object({
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
   ),
   after: Type.Optional(string('The last key of the previous page.')),
-  afterEncoding: Type.Optional(
-    withDescription(
-      kvEncodingSchema,
-      'How `after` is encoded. In base64, any key fits into a URL.',
-    ),
-  ),
+  afterEncoding: Type.Optional(oneOf(['hex'], 'With `after` in hex, any key fits into a URL.')),
 })
 const putQuery = Type.Object({ ...selectionQuery, lease: leaseField })
 const putSchema = Type.Object(
@@ -290,8 +285,11 @@ function rangeFrom(
   return range
 }
 
-const keyOf = (text: string, encoding: KvEncoding | undefined): string =>
-  encoding === 'base64' ? toLatin1(valueOf(text, encoding)) : keyOfText(text)
+function keyOf(text: string, encoding: 'hex' | undefined): string {
+  if (encoding === undefined) return keyOfText(text)
+  if (!/^(?:[\da-f]{2})*$/i.test(text)) throw badRequest('after is not valid hex')
+  return toLatin1(fromHex(text))
+}
 
 function pageStart({ key, rangeEnd }: Selection, after: string): string {
   if (rangeEnd === undefined) throw badRequest('after needs a list: give prefix, or from and end')

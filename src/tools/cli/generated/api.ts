@@ -5571,8 +5571,8 @@ export abstract class Operations {
       revision?: number
       /** The last key of the previous page. */
       after?: string
-      /** How `after` is encoded. In base64, any key fits into a URL. */
-      afterEncoding?: KvEncoding
+      /** With `after` in hex, any key fits into a URL. */
+      afterEncoding?: 'hex'
     }>,
   ): Promise<KvGetResponse | KvListResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv`, query })

@@ -11,7 +11,7 @@ import {
   warnLocalRead,
   withStaleReadHint,
 } from './values.ts'
-import { fromLatin1, toBase64 } from '../../../base/encoding/bytes.ts'
+import { fromLatin1, toHex } from '../../../base/encoding/bytes.ts'
 import { keyOfText } from '../../../base/encoding/key-text.ts'
 
 /** The maximum number of keys that a node returns in one response. */
@@ -72,11 +72,11 @@ async function readPages(
     prefix,
     ...readQuery(args),
     keysOnly: !withValues,
-    afterEncoding: 'base64' as const,
+    afterEncoding: 'hex' as const,
   }
   for (;;) {
     const last = items.at(-1)
-    const after = last && toBase64(fromLatin1(keyOfText(last.key)))
+    const after = last && toHex(fromLatin1(keyOfText(last.key)))
     const pageLimit = Math.min(pageSize, limit - items.length)
     const page = (await node.readKeys({ ...query, after, limit: pageLimit })) as KvListResponse
     items.push(...page.items)
