@@ -38,7 +38,15 @@ t.test('an update that its machine blocks while the old container serves', async
   const { out } = await jangada('status')
   t.match(out, 'old container')
   t.match(out, 'jangada doctor')
-  const { err } = await compose('up')
+
+  // The leader's next step comes after the command has first read the status.
+  const hasRead = Promise.withResolvers<void>()
+  const { transact } = node.store
+  node.store.transact = async (transaction) => {
+    if (transaction.term !== undefined) await hasRead.promise
+    return transact(transaction)
+  }
+  const { err } = await compose('up', { sleep: async () => hasRead.resolve() })
   t.notMatch(err, /^shop-db-1: .*no room/m, 'the progress leaves out the earlier try')
   t.match(err, 'jangada doctor')
 })
