@@ -4,7 +4,7 @@
  * and reading them needs the scope `admin`.
  */
 import * as Type from 'typebox'
-import { readAtMost } from '../../../base/encoding/bytes.ts'
+import { fromHex, readAtMost, toLatin1 } from '../../../base/encoding/bytes.ts'
 import { revision } from '../../../base/ids.ts'
 import { faultOfRange, faultOfTransaction } from '../../../core/store/check.ts'
 import {
@@ -48,10 +48,10 @@ import {
   valueTooLargeError,
   excludeSystemKeys,
 } from './shapes.ts'
-import { keyOfText } from './key-text.ts'
+import { keyOfText } from '../../../base/encoding/key-text.ts'
 import { badRequest } from '../errors.ts'
 import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
-import { string } from '../fields.ts'
+import { oneOf, string } from '../fields.ts'
 import { content, withDescription } from '../responses.ts'
 
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
@@ -99,6 +99,7 @@ const readQuery = Type.Object({
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
   ),
   after: Type.Optional(string('The last key of the previous page.')),
+  afterEncoding: Type.Optional(oneOf(['hex'], 'With `after` in hex, any key fits into a URL.')),
 })
 const putQuery = Type.Object({ ...selectionQuery, lease: leaseField })
 const putSchema = Type.Object(
@@ -266,9 +267,10 @@ async function* listInPieces(
 
 function rangeFrom(
   selection: Selection,
-  { limit, revision: at, after, keysOnly }: ReadRequest['query'],
+  { limit, revision: at, after, afterEncoding, keysOnly }: ReadRequest['query'],
 ): RangeRequest {
-  const key = after === undefined ? selection.key : pageStart(selection, keyOfText(after))
+  const key =
+    after === undefined ? selection.key : pageStart(selection, keyOf(after, afterEncoding))
   const range: RangeRequest = {
     ...selection,
     key,
@@ -281,6 +283,12 @@ function rangeFrom(
   const fault = faultOfRange({ ...range, key: selection.key })
   if (fault !== undefined) throw badRequest(fault)
   return range
+}
+
+function keyOf(text: string, encoding: 'hex' | undefined): string {
+  if (encoding === undefined) return keyOfText(text)
+  if (!/^(?:[\da-f]{2})*$/i.test(text)) throw badRequest('after is not valid hex')
+  return toLatin1(fromHex(text))
 }
 
 function pageStart({ key, rangeEnd }: Selection, after: string): string {

@@ -16,6 +16,7 @@ import {
   type Permissions,
   readUnitVisibility,
   selectionFor,
+  readVisibleRecords,
 } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
@@ -41,12 +42,14 @@ import {
   readServiceRows,
   scheduleOf,
   visibleServiceRows,
+  ownUnitsYielding,
 } from './rows.ts'
 import { namesRoute } from './names.ts'
 import { withUnits } from './units.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { replyWithRows } from '../long-json.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
@@ -174,7 +177,13 @@ async function visibleRows(
     waitsFor?.unit ?? name,
     lastRestart?.unit ?? name,
   ])
-  const visible = visibleServiceRows(rows, await readUnitVisibility(store, permissions, names))
+  const visibility = await readUnitVisibility(store, permissions, names)
+  const ownUnits = rows.every(({ name }) => visibility.isVisible(name))
+    ? new Map()
+    : await new TimeSlices(context.clock).runToEnd(
+        ownUnitsYielding(await readVisibleRecords(context, permissions)),
+      )
+  const visible = visibleServiceRows(rows, visibility, ownUnits)
   return permissions.hasOnlyMonitorScope ? visible.map(publicServiceRow) : visible
 }
 
