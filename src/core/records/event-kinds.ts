@@ -210,6 +210,7 @@ const eventKinds = {
   'unit.rollback-failed': ({ unit }) => `${unit} cannot be rolled back`,
   'unit.rolled-back': ({ unit }) => `${unit} was rolled back`,
   'unit.scaled': ({ unit }) => `${unit} was scaled`,
+  'unit.secrets-unconfirmed': 'public',
   'unit.start-limit-hit': ({ unit }) => `${unit} fails repeatedly`,
   'unit.submitted': 'public',
   'unit.unhealthy': 'public',

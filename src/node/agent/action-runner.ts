@@ -223,6 +223,7 @@ export class ActionRunner {
     if (spec === undefined) return
     const { signal } = inFlight.abort
     const outcome = await this.#starts.pullImages(
+      { unit, hash },
       spec,
       signal,
       this.#progressReporter(hash, inFlight),

@@ -166,7 +166,7 @@ export class Agent {
     })
     this.#foreignContainers = new ForeignContainers(options)
     this.#hostPorts = new HostPorts(options)
-    this.#unitSecrets = new UnitSecrets(options)
+    this.#unitSecrets = this.#createUnitSecrets()
     this.#reporter = this.#createReporter()
     this.#dataMounts = new DataMounts({
       ...options,
@@ -458,6 +458,10 @@ export class Agent {
       }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
+  }
+
+  #createUnitSecrets(): UnitSecrets {
+    return new UnitSecrets({ ...this.#options, onEvent: (event) => void this.#writeEvent(event) })
   }
 
   #createReporter(): UnitReporter {

@@ -33,7 +33,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     prepare: () => Promise.resolve(),
     secrets: {
       addToContainer: (container) => Promise.resolve(container),
-      findProblem: () => Promise.resolve(undefined),
+      fetchAhead: () => Promise.resolve(undefined),
       redact: (_unit, text) => text,
     },
     blobs: {

@@ -1,23 +1,26 @@
 /**
  * Gives containers the secrets of their units. Before each start, the agent asks a voter for the secrets and
- * writes them to files in memory, which the container mounts. While no voter answers, the agent uses the values of
- * the last start, so that a partitioned machine can restart its containers.
+ * writes them to files in memory, which the container mounts. While no voter answers, a partitioned machine can still
+ * restart its containers: it uses values that it has read since it got the unit's pointer, and writes an event. Older
+ * values may be those that the pointer is meant to replace, so without newer ones the start waits.
  */
 import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
-import { fromUtf8 } from '../../../base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import { parseEnvironmentFile } from '../../../core/units/syntax/environment.ts'
 import { redactSecrets } from '../../../core/units/redaction.ts'
+import { historyLength } from '../../../core/records/schemas/service.ts'
 import type { SecretUse } from '../../../core/units/secret-uses.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { SecretFile, SecretFiles } from '../../../ports/files/secret-files.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 import { isSecretRefusal } from '../../secrets/calls.ts'
 import type { SecretRequest } from '../../secrets/secrets.ts'
 
-/** After this time without a response, a start uses the values of the last start. */
+/** After this time without a response, a start uses the values that the machine has. */
 const responseTimeoutMs = 3000
 const firstRetryMs = 1000
 /**
@@ -28,6 +31,18 @@ const retryMsMax = 15_000
 /** The values of secrets, by the name of the secret. */
 type Values = ReadonlyMap<string, Uint8Array>
 
+interface SavedValues {
+  readonly values: Values
+  /** The pointers that the unit had before the values were read, the newest first. A rollback returns to an earlier one. */
+  readonly hashes: readonly string[]
+}
+
+interface WantedSecrets {
+  readonly unit: UnitName
+  readonly hash: string
+  readonly uses: readonly SecretUse[]
+}
+
 export interface UnitSecretsOptions {
   /**
    * Asks the voters for a secret. Rejects with JGD_NOT_FOUND or JGD_FORBIDDEN when a voter refuses, and with
@@ -37,12 +52,17 @@ export interface UnitSecretsOptions {
   readonly secretFiles: SecretFiles
   readonly clock: Clock
   readonly log: Log
+  readonly onEvent: (event: NewEvent) => void
 }
 
 export class UnitSecrets {
   readonly #options: UnitSecretsOptions
   /** The values of each unit's last start. Invariant: they are also in the unit's files. */
-  readonly #lastValues = new Map<string, Values>()
+  readonly #lastValues = new Map<string, SavedValues>()
+  /** The values that an update has read before it stops the old container. */
+  readonly #nextValues = new Map<string, SavedValues>()
+  /** The units that have started without an answer since their last one. Each has had its event. */
+  readonly #unconfirmed = new Set<string>()
   /** The units that still need their secret files: those that are placed here or have a container. */
   #needed: Pick<ReadonlySet<string>, 'has'> | undefined
   /** Serializes the changes to the files. */
@@ -61,10 +81,10 @@ export class UnitSecrets {
     try {
       for (const unit of await secretFiles.units()) {
         const files = await secretFiles.read(unit)
-        this.#lastValues.set(
-          unit,
-          new Map([...files].filter(([name]) => !name.includes(useIndexSeparator))),
-        )
+        this.#lastValues.set(unit, {
+          values: new Map([...files].filter(([name]) => !name.includes(useIndexSeparator))),
+          hashes: fromUtf8(files.get(hashesFile) ?? new Uint8Array()).split('\n'),
+        })
       }
     } catch (error) {
       log.warn('cannot read the secrets of units in memory', { cause: describeError(error) })
@@ -77,18 +97,21 @@ export class UnitSecrets {
    */
   async addToContainer(
     container: ContainerSpec,
-    { unit, uses }: { readonly unit: UnitName; readonly uses: readonly SecretUse[] },
+    wanted: WantedSecrets,
     report: (message: string) => void,
     signal: AbortSignal,
   ): Promise<ContainerSpec> {
+    const { unit, uses } = wanted
     if (uses.length === 0) {
       if (this.#lastValues.has(unit)) await this.#change(() => this.#forget(unit))
       return container
     }
     for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
       try {
-        const values = await this.#fetchAll(unit, uses)
-        const directory = await this.#write(unit, uses, values)
+        const values = await this.#valuesForStart(wanted)
+        // The unit may have a newer pointer by now, and newer values.
+        signal.throwIfAborted()
+        const directory = await this.#write(wanted, values)
         return withSecrets(container, uses, values, directory)
       } catch (error) {
         signal.throwIfAborted()
@@ -101,27 +124,44 @@ export class UnitSecrets {
     }
   }
 
-  /** Resolves with the reason why a secret cannot be read now, or with undefined if all can be read. */
-  async findProblem(unit: UnitName, uses: readonly SecretUse[]): Promise<string | undefined> {
-    try {
-      await this.#fetchAll(unit, uses)
-      return undefined
-    } catch (error) {
-      return reasonOf(error)
+  /**
+   * Reads the secrets of an update while the old container runs. Resolves with the reason if a voter refuses one. Waits
+   * while no voter answers, which is no fault of the update. Rejects when `signal` aborts.
+   */
+  async fetchAhead(
+    wanted: WantedSecrets,
+    report: (message: string) => void,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    this.#nextValues.delete(wanted.unit)
+    if (wanted.uses.length === 0) return undefined
+    for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
+      try {
+        const values = await this.#fetchAll(wanted)
+        signal.throwIfAborted()
+        this.#nextValues.set(wanted.unit, { values, hashes: [wanted.hash] })
+        return undefined
+      } catch (error) {
+        signal.throwIfAborted()
+        if (isSecretRefusal(error)) return reasonOf(error)
+        report(`waits for its secrets: ${reasonOf(error)}`)
+      }
+      await sleep(this.#options.clock, pauseMs, signal)
+      signal.throwIfAborted()
     }
   }
 
   /** Removes the files of all units that are not in `needed`. */
   keepOnly(needed: Pick<ReadonlySet<string>, 'has'>): void {
     this.#needed = needed
-    for (const unit of this.#lastValues.keys()) {
+    for (const unit of [...this.#lastValues.keys(), ...this.#nextValues.keys()]) {
       if (!needed.has(unit)) void this.#change(() => this.#removeUnneeded(unit))
     }
   }
 
   /** Redacts the unit's secrets in a text that other machines and users will read. */
   redact(unit: string, text: string): string {
-    const values = this.#lastValues.get(unit)
+    const values = this.#lastValues.get(unit)?.values
     if (values === undefined) return text
     const secrets = [...values.values()].map(fromUtf8)
     // A secret may be an environment file, and a program may print individual values from it.
@@ -129,25 +169,30 @@ export class UnitSecrets {
     return redactSecrets(text, [...secrets, ...variables])
   }
 
-  async #fetchAll(unit: UnitName, uses: readonly SecretUse[]): Promise<Values> {
+  async #fetchAll({ unit, uses }: WantedSecrets): Promise<Values> {
     const names = [...new Set(uses.map(({ name }) => name))]
-    const values = await Promise.all(names.map((name) => this.#fetchOne({ unit, name })))
+    const values = await Promise.all(names.map((name) => this.#options.fetchSecret({ unit, name })))
+    this.#unconfirmed.delete(unit)
     return new Map(names.map((name, at) => [name, values[at] as Uint8Array]))
   }
 
-  async #fetchOne(request: SecretRequest): Promise<Uint8Array> {
-    const { fetchSecret, log } = this.#options
-    const lastValue = this.#lastValues.get(request.unit)?.get(request.name)
-    if (lastValue === undefined) return fetchSecret(request)
+  async #valuesForStart(wanted: WantedSecrets): Promise<Values> {
+    const { log, onEvent } = this.#options
+    const { unit, hash, uses } = wanted
+    const saved = [this.#nextValues.get(unit), this.#lastValues.get(unit)].find(
+      (each) => each?.hashes.includes(hash) && uses.every(({ name }) => each.values.has(name)),
+    )
+    if (saved === undefined) return this.#fetchAll(wanted)
     try {
-      return await this.#withTimeout(fetchSecret(request))
+      return await this.#withTimeout(this.#fetchAll(wanted))
     } catch (error) {
       if (isSecretRefusal(error)) throw error
-      log.warn('no voter answers: a unit starts with the last known value of a secret', {
-        ...request,
-        cause: describeError(error),
-      })
-      return lastValue
+      const message = `${unit} starts with the last known values of its secrets, because no voter answers`
+      log.warn(message, { cause: describeError(error) })
+      if (!this.#unconfirmed.has(unit))
+        onEvent({ kind: 'unit.secrets-unconfirmed', severity: 'warning', message, unit })
+      this.#unconfirmed.add(unit)
+      return saved.values
     }
   }
 
@@ -165,7 +210,7 @@ export class UnitSecrets {
    * Writes one file for each secret and one for each mount. After a restart of the agent, `load` reads the per-secret
    * files. Resolves with the directory that contains all the files.
    */
-  #write(unit: UnitName, uses: readonly SecretUse[], values: Values): Promise<string> {
+  #write({ unit, hash, uses }: WantedSecrets, values: Values): Promise<string> {
     const valueFiles = [...values].map(([name, bytes]) => ({ ...rootOnly, name, bytes }))
     const mountedFiles = uses.flatMap((use, at): SecretFile[] => {
       if (use.kind !== 'file') return []
@@ -173,11 +218,16 @@ export class UnitSecrets {
       return [{ name: fileNameOf(use, at), bytes: valueOf(values, use), uid, gid, mode }]
     })
     return this.#change(async () => {
+      const earlier = this.#lastValues.get(unit)?.hashes ?? []
+      const hashes = [...new Set([hash, ...earlier])].slice(0, historyLength)
       const directory = await this.#options.secretFiles.write(unit, [
         ...valueFiles,
         ...mountedFiles,
+        // It comes last, so that an interrupted write does not vouch for older values.
+        { ...rootOnly, name: hashesFile, bytes: utf8(hashes.join('\n')) },
       ])
-      this.#lastValues.set(unit, values)
+      this.#lastValues.set(unit, { values, hashes })
+      this.#nextValues.delete(unit)
       return directory
     })
   }
@@ -188,6 +238,8 @@ export class UnitSecrets {
   }
 
   async #forget(unit: string): Promise<void> {
+    this.#nextValues.delete(unit)
+    this.#unconfirmed.delete(unit)
     try {
       await this.#options.secretFiles.remove(unit)
       this.#lastValues.delete(unit)
@@ -202,6 +254,7 @@ export class UnitSecrets {
 
 /** Files for mounts are named `SECRET@INDEX`. INDEX is the mount's position in the unit's list of secret uses. */
 const useIndexSeparator = '@'
+const hashesFile = `${useIndexSeparator}hashes`
 const rootOnly = { uid: 0, gid: 0, mode: 0o400 }
 
 const fileNameOf = ({ name }: SecretUse, at: number): string => `${name}${useIndexSeparator}${at}`

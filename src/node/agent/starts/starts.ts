@@ -98,7 +98,7 @@ export interface StartsOptions extends ContainerContext {
     report: (message: string) => void,
     signal: AbortSignal,
   ) => Promise<void>
-  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'findProblem' | 'redact'>
+  readonly secrets: Pick<UnitSecrets, 'addToContainer' | 'fetchAhead' | 'redact'>
   readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
   readonly jobInstances: Pick<JobInstances, 'addToContainer'>
   readonly networks: Pick<UnitNetworks, 'create' | 'addToContainer'>
@@ -186,6 +186,7 @@ export class Starts {
 
   /** Pulls the images that a start would pull. Never rejects. `signal` cancels the pulls. */
   async pullImages(
+    { unit, hash }: Pick<PullImagesAction, 'unit' | 'hash'>,
     spec: ContainerUnitSpec,
     signal: AbortSignal,
     report: Attempt['report'],
@@ -201,7 +202,9 @@ export class Starts {
       // Do not stop the old container if its replacement would have to wait for a volume, a secret or its files.
       const { secrets, blobs, requireStartAllowed } = this.#options
       await rejectOnAbort(requireStartAllowed(spec, container), signal)
-      const message = await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)
+      const wanted = { unit, hash, uses: ready.secrets }
+      const fetching = secrets.fetchAhead(wanted, (text) => report(preparing, text), signal)
+      const message = await rejectOnAbort(fetching, signal)
       const problem =
         message === undefined
           ? await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal)
@@ -428,7 +431,7 @@ export class Starts {
   ): Promise<ContainerSpec> {
     timeout.pause()
     const reportPreparing = (message: string): void => report(preparing, message)
-    const unitSecrets = { unit, uses: secrets }
+    const unitSecrets = { unit, hash, uses: secrets }
     const mounts = { spec, blobMounts }
     const adding = this.#options.secrets
       .addToContainer(container, unitSecrets, reportPreparing, signal)

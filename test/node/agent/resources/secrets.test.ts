@@ -107,7 +107,38 @@ t.test('a partitioned machine restarts a container with the last known secret', 
     return fixture.stateText(unit) === 'active/running' && fixture.state(unit)?.containerId !== id
   })
   t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
+  fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
+  await fixture.until('it runs a third time', () => fixture.engine.starts === 3)
+  const events = await fixture.events()
+  t.equal(events.filter(({ kind }) => kind === 'unit.secrets-unconfirmed').length, 1)
 })
+
+for (const moment of ['before the update', 'during the stop', 'after a crash']) {
+  t.test(`an update gets the new value if the voters fall silent ${moment}`, async (t) => {
+    const secrets = new Map([['password', 'first']])
+    const fixture = withSecrets(secrets)
+    const { engine, fetchSecret } = fixture
+    fixture.place(unit, [run('--secret password')])
+    await fixture.untilState(unit, 'active/running')
+    if (moment === 'after a crash') engine.killContainer(engine.running[0]!.id)
+    await fixture.time.runFor(1000)
+    const before = engine.running
+    secrets.set('password', 'second')
+    fixture.fetchSecret = (request) =>
+      moment === 'during the stop' && engine.running.length > 0
+        ? fetchSecret(request)
+        : Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
+    fixture.place(unit, [run('--secret password')], { hash: 'hash-2' })
+    await fixture.time.runFor(60_000)
+    if (moment !== 'during the stop') {
+      t.same(engine.running, before)
+      t.match(fixture.state(unit), { message: /no leader/, updateFault: undefined })
+      fixture.fetchSecret = fetchSecret
+    }
+    await fixture.until('it runs', () => fixture.state(unit)?.run.state === 'running')
+    t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'second' })
+  })
+}
 
 t.test('a secret that was removed is not used again, even by a partitioned machine', async (t) => {
   const secrets = new Map([['password', 'hunter2']])
