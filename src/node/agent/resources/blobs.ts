@@ -67,7 +67,8 @@ export class UnitBlobs {
 
   /**
    * Adds the blob mounts to the spec of a container that is about to start. Waits while a blob cannot be unpacked, and
-   * reports why. Rejects when `signal` aborts.
+   * reports why. Rejects when `signal` aborts, and with JGD_IMAGE_PULL if this machine's disk is the cause. As with an
+   * image, the unit then tries again whatever `Restart=` says, and moves if that fails too.
    */
   async addToContainer(
     container: ContainerSpec,
@@ -80,6 +81,11 @@ export class UnitBlobs {
     for (let pauseMs = firstRetryMs; ; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {
       const problem = await this.unpack({ spec, blobMounts })
       if (problem === undefined) break
+      if (problem.fault === 'machine') {
+        throw new JangadaError('JGD_IMAGE_PULL', `cannot store its files: ${problem.message}`, {
+          details: { fault: problem.fault },
+        })
+      }
       report(`waits for its files: ${problem.message}`)
       await sleep(clock, pauseMs, signal)
       signal.throwIfAborted()

@@ -511,6 +511,16 @@ t.test("an update that the node's disk blocks is the machine's fault", async (t)
   }
 })
 
+t.test('a unit whose files do not fit on the disk asks for another machine', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.blobs.read = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
+  const mount = `--mount type=blob,source=${'a'.repeat(64)},target=/data`
+  fixture.place('web.service', dockerRun(`${mount} busybox:jangada true`))
+  fixture.agent.start()
+  await fixture.until('it asks', () => fixture.state('web.service')?.crashLoop === 'image')
+  t.has(fixture.state('web.service'), { run: { fault: 'machine', next: 'restart' }, restarts: 0 })
+})
+
 t.test('a restarted agent keeps the exited run of a start-first update', async (t) => {
   const fixture = new AgentFixture()
   const lines = ['Restart=always', 'RestartSec=60', '[X-Fleet]', 'UpdateOrder=start-first']
