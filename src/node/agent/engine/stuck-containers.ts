@@ -31,6 +31,8 @@ export interface StuckContainersOptions {
 export class StuckContainers {
   readonly #options: StuckContainersOptions
   readonly #ids = new Set<string>()
+  /** The containers whose removal had failed before this process began. The engine marks them as `dead`. */
+  #earlierIds: ReadonlySet<string> | undefined
 
   constructor(options: StuckContainersOptions) {
     this.#options = options
@@ -45,7 +47,7 @@ export class StuckContainers {
     const cause = describeError(error)
     log.warn('cannot remove a container that has ended', { unit, container, cause })
     const message = `the container engine cannot remove the earlier container ${container} of ${unit}; the unit starts in a new container. Cause: ${cause}`
-    onEvent({ kind: 'container.stuck', severity: 'warning', message, unit })
+    if (this.#earlierIds?.has(id) !== true) onEvent({ kind: 'container.stuck', severity: 'warning', message, unit })
     void this.#removeLater(unit, id)
   }
 
@@ -53,6 +55,7 @@ export class StuckContainers {
    * Returns `containers` without the stuck ones. A stuck container that turns out to be running stays in the result.
    */
   excludeStuck(containers: readonly ContainerFacts[]): readonly ContainerFacts[] {
+    this.#earlierIds ??= new Set(containers.flatMap(({ id, state }) => (state === 'dead' ? id : [])))
     if (this.#ids.size === 0) return containers
     return containers.filter(({ id, state }) => !this.#ids.has(id) || state === 'running')
   }
