@@ -11,6 +11,7 @@ import {
   isActive,
   isBeingStarted,
   remainsAfterExit,
+  waitsForRestart,
 } from '../../base/units/run.ts'
 import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
 import {
@@ -25,6 +26,7 @@ import {
 import type {
   DesiredUnit,
   HookFailure,
+  ReconcileInput,
   ReportedState,
   RunResult,
   StartFailure,
@@ -171,9 +173,9 @@ function restoreHistory(
   }
   if (!isOfThisPlacement) return undefined
   const isOfThisBoot = reported.bootId === bootId
-  const history = isOfThisBoot
-    ? restoreCounts(reported, containers, desired, nowMs)
-    : newHistory(desired)
+  const ofThisBoot = containers.filter(({ owner }) => owner.bootId === bootId)
+  const counts = restoreCounts(reported, ofThisBoot, desired, nowMs)
+  const history = isOfThisBoot ? counts : afterReboot(counts, reported, desired)
   const running = containers.filter(isRunning)
   if (isActive(reported) && running.some(({ id }) => id === reported.containerId)) {
     const replaced = running.filter(({ owner }) => owner.hash !== desired.hash)
@@ -182,6 +184,29 @@ function restoreHistory(
   if (!remainsAfterExit(reported) || !isOfThisBoot) return history
   const result = { kind: 'exited', containerId: reported.containerId, exitCode: 0 } as const
   return { ...history, lastRun: { result, atMs: nowMs } }
+}
+
+/**
+ * A crash loop goes on after a reboot, but its next run starts like a first one: at once, and after its dependencies. The
+ * failures before a run that lasted until the reboot no longer count.
+ */
+function afterReboot(counts: UnitHistory, reported: ReportedState, desired: DesiredUnit): UnitHistory {
+  const isBetweenRuns = waitsForRestart(reported) || isBeingStarted(reported)
+  return isBetweenRuns ? { ...counts, lastRun: undefined } : newHistory(desired)
+}
+
+/** The pause that the previous agent has reported goes on. A wrong wall clock cannot make it longer than a new one. */
+export function resumePause(
+  history: UnitHistory,
+  reported: ReportedState | undefined,
+  { nowMs, wallMs }: Pick<ReconcileInput, 'nowMs' | 'wallMs'>,
+): UnitHistory {
+  const { lastRun } = history
+  if (lastRun === undefined || reported === undefined || !waitsForRestart(reported)) return history
+  const { result } = lastRun
+  if (result.kind === 'exited' && result.containerId !== reported.containerId) return history
+  const atMs = Math.min(lastRun.atMs, nowMs - (wallMs - reported.sinceMs))
+  return { ...history, lastRun: { ...lastRun, atMs } }
 }
 
 function restoreCounts(
@@ -211,7 +236,7 @@ function restoreCounts(
   }
 }
 
-/** A failure that the reported counts include, and that no container's exit describes. Its pause begins again. */
+/** A failure that the reported counts include, and that no container's exit describes. */
 function restoreFailure(
   { run, containerId, message, crashLoop }: ReportedState,
   containers: readonly OwnedContainer[],

@@ -38,6 +38,7 @@ import {
   type OwnedContainer,
   updateHistory,
   restartAtMs,
+  resumePause,
   isRunning,
   type UnitView,
   markEngineDown,
@@ -190,7 +191,8 @@ function makeViews(
       history: input.history.get(name),
       reported: input.reported?.get(name),
     }
-    const history = updateHistory(withFenced(view, input.fenced), input.bootId, input.nowMs)
+    const updated = updateHistory(withFenced(view, input.fenced), input.bootId, input.nowMs)
+    const history = updated && resumePause(updated, view.reported, input)
     const current = chooseCurrentContainer(view.desired, view.containers, history)
     return {
       ...view,

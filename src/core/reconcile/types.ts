@@ -302,6 +302,7 @@ export type ReportedState = Pick<
   | 'generation'
   | 'hash'
   | 'run'
+  | 'sinceMs'
   | 'oldRun'
   | 'launchRevision'
   | 'containerId'
@@ -319,6 +320,7 @@ export interface ReconcileInput {
   /** The boot id of the machine. A container with a different boot id predates the last reboot. */
   readonly bootId: string
   readonly nowMs: number
+  readonly wallMs: number
   readonly desired: readonly DesiredUnit[]
   /** Undefined when the engine does not answer: then the agent does not know which containers run. */
   readonly containers: readonly ContainerFacts[] | undefined

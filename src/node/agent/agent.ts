@@ -784,6 +784,7 @@ export class Agent {
         clusterId,
         bootId: actionRunner.bootId,
         nowMs,
+        wallMs: clock.wallMs(),
         desired: byKind.containerUnits,
         containers:
           containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
@@ -810,16 +811,22 @@ export class Agent {
     const isUnreported = (unit: UnitName) => result.history.has(unit) && !unitStates.has(unit)
     if (containers !== undefined)
       this.#previousStates = new Map([...reported].filter(([unit]) => isUnreported(unit)))
-    const { addresses, jobInstances } = this.#resources
-    addresses.setStates(this.#reports.states)
-    if (containers) addresses.proxyRoutes.setUnits([...unitStates.keys()])
-    if (containers) addresses.accessLog.setUnits([...unitStates.keys()], this.runs.list())
+    this.#updateOverlay([...unitStates.keys()])
+    const { jobInstances } = this.#resources
     for (const action of result.actions) actionRunner.carryOut(action)
     if (containers) jobInstances.update(desired, containers, result.history, reported)
     if (hasChanged) this.#reportLoop.sendSoon()
     this.#foreignContainers.report(result.foreignContainerIds)
     metrics.gauge('jangada_agent_units', unitStates.size)
     this.#scheduleReconcile([result.nextReconcileMs, hostResult.nextReconcileMs], nowMs)
+  }
+
+  #updateOverlay(units: readonly UnitName[]): void {
+    const { addresses } = this.#resources
+    addresses.setStates(this.#reports.states)
+    if (!this.isEngineReachable) return
+    addresses.proxyRoutes.setUnits(units)
+    addresses.accessLog.setUnits(units, this.runs.list())
   }
 
   #scheduleReconcile(timesMs: readonly (number | undefined)[], nowMs: number): void {

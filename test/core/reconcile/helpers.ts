@@ -87,13 +87,13 @@ export class TestMachine {
    * states that the previous agent reported.
    */
   restartAgent(reported = true): void {
-    const { bootId } = this
+    const { bootId, nowMs: sinceMs } = this
     this.reported = new Map(
       [...(reported ? (this.lastResult?.unitStates ?? []) : [])].flatMap(([name, unitState]) => {
         const { generation, hash } = this.#desired.get(name) ?? {}
         if (generation === undefined || hash === undefined) return []
         const message = this.message(name) ?? ''
-        return [[name, { ...unitState, message, generation, hash, bootId }] as const]
+        return [[name, { ...unitState, message, generation, hash, bootId, sinceMs }] as const]
       }),
     )
     this.history = new Map()
@@ -120,6 +120,7 @@ export class TestMachine {
       clusterId,
       bootId: this.bootId,
       nowMs: this.nowMs,
+      wallMs: this.nowMs,
       desired: [...this.#desired.values()],
       containers: this.engineUp
         ? this.containers.map((each) => this.#withReporter(each))

@@ -228,6 +228,41 @@ t.test('the pause after a failed start outlasts a restart of the agent', async (
   }
 })
 
+t.test('a crash loop goes on after a reboot, unless its container ran until then', async (t) => {
+  for (const isRunning of [false, true]) {
+    const machine = new TestMachine()
+    machine.place('web.service', { rules: { restart: 'always' } })
+    const crash = (): void => {
+      machine.settle()
+      machine.exit(machine.idOf('web.service'), 1)
+      machine.reconcile()
+      machine.nowMs += 10_000
+    }
+    for (let at = 0; at < 4; at += 1) crash()
+    if (isRunning) machine.settle()
+    machine.powerCycle()
+    crash()
+    const state = machine.lastResult?.unitStates.get('web.service' as UnitName)
+    t.equal(state?.crashLoop, isRunning ? undefined : 'run')
+  }
+})
+
+t.test('a restart of the agent does not prolong a pause', async (t) => {
+  for (const hasStarted of [false, true]) {
+    const machine = new TestMachine()
+    machine.place('web.service', { rules: { restart: 'always', restartDelayMs: 60_000 } })
+    machine.reconcile()
+    if (hasStarted) machine.exit(machine.run('web.service', {}), 1)
+    else for (let at = 0; at < 2; at += 1) machine.failStart('web.service', 'refused')
+    machine.reconcile()
+    const endMs = machine.lastResult?.nextReconcileMs
+    machine.restartAgent()
+    machine.nowMs += 40_000
+    t.same(machine.reconcile(), [])
+    t.equal(machine.lastResult?.nextReconcileMs, endMs)
+  }
+})
+
 t.test('an ended unit stays ended after an agent restart', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service')

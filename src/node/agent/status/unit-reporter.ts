@@ -2,7 +2,7 @@
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
-import { checkResultOf, hasFailedHook } from '../../../base/units/run.ts'
+import { checkResultOf, hasFailedHook, waitsForRestart } from '../../../base/units/run.ts'
 import { jobOf, ownerOf } from '../../../core/reconcile/labels.ts'
 import type {
   DesiredUnit,
@@ -165,8 +165,8 @@ export class UnitReporter {
       isJobInstance || placed?.ended !== undefined
         ? unitState.message
         : this.#lastOutputLines.explain(unit, history, unitState)
-    // A run outlasts its agent only if it has a container, or follows a restart, whose time must stay.
-    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0
+    // A run outlasts its agent only if it has a container, or follows or awaits a restart, whose time must stay.
+    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0 || waitsForRestart(unitState)
     const adopted = isAdopted ? units.previousStates.get(unit) : undefined
     return stateOf(
       unit,
