@@ -8,6 +8,7 @@
  * - A user has stopped a unit that its unit requires (`stop-propagation.ts`).
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
+ * - Its address in the overlay is outside the machine's subnet.
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It is still running although the fencer (`Fencing=stop`) or the agent has already tried to stop it.
  *
@@ -191,7 +192,7 @@ function makeViews(
       history: input.history.get(name),
       reported: input.reported?.get(name),
     }
-    const updated = updateHistory(withFenced(view, input.fenced), input.bootId, input.nowMs)
+    const updated = updateHistory(withInterrupted(view, input.interrupted), input.bootId, input.nowMs)
     const history = updated && resumePause(updated, view.reported, input)
     const current = chooseCurrentContainer(view.desired, view.containers, history)
     return {
@@ -203,13 +204,13 @@ function makeViews(
   })
 }
 
-/** Marks fenced containers as stopped on purpose, like containers that the agent removes. */
-function withFenced<View extends Omit<UnitView, 'current'>>(
+/** Marks interrupted containers as stopped on purpose, like containers that the agent removes. */
+function withInterrupted<View extends Omit<UnitView, 'current'>>(
   view: View,
-  fenced: ReadonlySet<string> = new Set(),
+  interrupted: ReadonlySet<string> = new Set(),
 ): View {
   const { history, containers } = view
-  const ids = containers.flatMap(({ id }) => (fenced.has(id) ? [id] : []))
+  const ids = containers.flatMap(({ id }) => (interrupted.has(id) ? [id] : []))
   if (ids.length === 0 || view.desired === undefined) return view
   const known = history ?? newHistory(view.desired)
   const wasRunning = known.running !== undefined && ids.includes(known.running.containerId)

@@ -331,9 +331,10 @@ export interface ReconcileInput {
   readonly reported?: ReadonlyMap<UnitName, ReportedState>
   readonly work: ReadonlyMap<UnitName, Work>
   /**
-   * Containers that the fencer has stopped or is about to stop. Their exits do not count as results of a run.
+   * Containers that the fencer has stopped or is about to stop, and those with an address of an earlier subnet. They are
+   * replaced, and their exits do not count as results of a run.
    */
-  readonly fenced?: ReadonlySet<string>
+  readonly interrupted?: ReadonlySet<string>
 }
 
 export interface ReconcileResult {

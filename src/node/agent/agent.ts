@@ -442,6 +442,7 @@ export class Agent {
     const addresses = new UnitAddresses({
       ...options,
       lastAckedSentAtMs: () => this.#heartbeatLoop.lastAckedSentAtMs,
+      onStranded: () => this.#reconcile('work'),
       onEncryptionChange: () => this.#registration.request(),
       onEvent: (event) => void this.#writeEvent(event),
     })
@@ -792,7 +793,7 @@ export class Agent {
         history: this.#history,
         reported,
         work,
-        fenced: this.#fence.fenced,
+        interrupted: this.#fence.fenced.union(this.#resources.addresses.stranded.ids),
       },
       hostDependencies(byKind.host),
     )

@@ -5,13 +5,15 @@
  * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
  * - The unit is an instance of a job and has timed out.
  * - Its post-start hooks have not succeeded.
+ * - Its address is outside the subnet of its machine.
  * - Another container on the machine runs the same unit.
  * - The machine is about to reboot for an upgrade, or to be switched off.
  */
 import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import { fencingTimeoutMsMin } from '../../../src/base/units/fencing-times.ts'
+import { isContainerAddress } from '../../../src/core/network/subnets.ts'
 import { postStartSuffix, readLabels } from '../../../src/core/reconcile/labels.ts'
-import { placements, units } from '../../../src/core/records/keyspace.ts'
+import { overlaySubnets, placements, units } from '../../../src/core/records/keyspace.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
@@ -35,6 +37,7 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       const usesFencing = owner.fence !== undefined
       if (usesFencing && isFenced) return
       if (hasTimedOut(records, container, machine)) return
+      if (owner.overlay && isOutsideSubnet(records, machine, owner.overlay.address)) return
       if (requiresStoppedUnit(records, machine, owner.unit)) return
       // If two containers run the same unit, the agent may stop either.
       const hasSecondCopy = otherContainers
@@ -56,6 +59,12 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       assertHolds(!shouldRun, name, text)
     },
   }
+}
+
+function isOutsideSubnet(records: SimulatedCluster['records'], machine: SimulatedMachine, address: string): boolean {
+  const item = records.get(overlaySubnets.key(machine.id))
+  const subnet = item && overlaySubnets.read(item)?.value.subnet
+  return subnet !== undefined && !isContainerAddress(subnet, address)
 }
 
 /** True if the unit requires a stopped unit on the same machine, directly or through other units. */

@@ -78,6 +78,8 @@ export interface MachineOverlayOptions extends PeerProbesOptions {
   readonly onPortsApplied: () => void
   /** See `OverlayDevice.restoreExemptions`. */
   readonly restoreExemptions: () => void
+  /** Called whenever `status` is set to `ready`. */
+  readonly onReady: () => void
   readonly onEncryptionChange: () => void
   readonly onEvent: (event: NewEvent) => void
 }
@@ -300,6 +302,7 @@ export class MachineOverlay {
       if (mesh.peers !== this.#probedPeers) this.#setPeersToProbe(mesh.peers)
       await this.#options.names.serve(tables.own.subnet)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
+      this.#options.onReady()
       if (isPeriodicCheck) prepareBridges()
     }
     if (setupError !== undefined) throw setupError

@@ -40,6 +40,7 @@ import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { AccessLogRotation, type AccessLogRotationOptions } from '../logs/access-log-rotation.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
+import { StrandedContainers, type StrandedContainersOptions } from './stranded-containers.ts'
 import { Withdrawals, type WithdrawalsOptions } from './withdrawals.ts'
 
 const proxyPollMs = 250
@@ -51,10 +52,11 @@ export interface UnitAddressesOptions
   extends
     Omit<
       MachineOverlayOptions,
-      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
+      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'onReady' | 'restoreExemptions'
     >,
     Pick<LocalProxiesOptions, 'lastContainerList'>,
     Pick<AccessLogRotationOptions, 'accessLogFiles'>,
+    Pick<StrandedContainersOptions, 'onStranded'>,
     Pick<WithdrawalsOptions, 'askUnconfirmed'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
   readonly containers: LocalProxiesOptions['containers'] & AccessLogRotationOptions['containers']
@@ -70,6 +72,7 @@ export class UnitAddresses {
   readonly localProxies: LocalProxies
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
+  readonly stranded: StrandedContainers
   readonly #options: UnitAddressesOptions
   readonly #withdrawals: Withdrawals
   readonly #file: AddressFile
@@ -129,6 +132,7 @@ export class UnitAddresses {
       localProxies: this.localProxies,
       localNetworks: this.localNetworks,
     })
+    this.stranded = new StrandedContainers({ ...options, status: () => this.machineOverlay.status })
     this.machineOverlay = new MachineOverlay({
       ...options,
       view,
@@ -138,6 +142,7 @@ export class UnitAddresses {
         this.#updateNames()
       },
       onPortsApplied: () => resets.refresh(),
+      onReady: () => this.stranded.check(),
       usedMachines: () => this.localNetworks.machines(),
       prepareBridges: () => this.#prepareTask.request(),
       restoreExemptions: () => this.#exemptionsTask.request(),
@@ -161,6 +166,7 @@ export class UnitAddresses {
     )
     this.#prepared = new Set(running.flatMap(({ id, state }) => (state === 'running' ? id : [])))
     if (hasNew) this.#onEngineChange()
+    this.stranded.check()
     const listed = running.flatMap(addressUseOf)
     const isFirst = this.#listed === undefined
     this.#listed = new Set(listed.map(({ address }) => address))

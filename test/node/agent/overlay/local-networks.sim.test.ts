@@ -230,3 +230,20 @@ t.test('a container that restarts after a change of the range stays reachable', 
   t.ok(await runUntil(() => served().includes(addressOf(worker, 'db@1'))))
   t.equal(backends().length, 2)
 })
+
+t.test('a container that starts while its machine changes its subnet is replaced', async (t) => {
+  const { cluster, voter, worker, runUntil } = await startShop()
+  const others = voter.engine.running
+  await request(cluster, 'PATCH', '/v1/settings', { settings: { 'overlay-range': '10.64.0.0/16' } })
+  const create = worker.engine.create.bind(worker.engine)
+  const slowEngine = Promise.withResolvers<void>()
+  worker.engine.create = (...args) => slowEngine.promise.then(() => create(...args))
+  worker.engine.killContainer(containerOf(worker, 'db@1')!.id)
+  await cluster.runFor(1000)
+  await setDesiredState(cluster, 'app.service', 'loaded')
+  t.ok(await runUntil(() => worker.overlay.tables?.own.subnet.startsWith('10.64.') === true))
+  slowEngine.resolve()
+  const served = () => voter.overlay.tables?.ports[0]?.backends.map(({ address }) => address) ?? []
+  t.ok(await runUntil(() => served().includes(addressOf(worker, 'db@1'))))
+  t.same(voter.engine.running, others, 'a machine with containers keeps them in the old range')
+})
