@@ -12,6 +12,7 @@ export interface ActiveCondition {
   readonly message: string
   readonly remedy?: string
   readonly clockAheadMs?: number
+  readonly isAnswering?: true
 }
 
 /**

@@ -82,7 +82,7 @@ export function updateEngineState(
   // When a machine boots, its node starts before its engine. A slow start is no reason to distrust the engine.
   if (hasAnswered && !previous.hasStarted) return { ...initialEngineState([]), hasStarted: true }
   if (previous.isReady === hasAnswered) {
-    const wasRecovering = !hasAnswered && previous.condition?.reason === engineRecovering
+    const wasRecovering = !hasAnswered && previous.condition?.isAnswering === true
     const condition = wasRecovering ? notReady(failedProbe, name) : previous.condition
     return { ...previous, changingSinceMs: undefined, condition }
   }
@@ -92,8 +92,9 @@ export function updateEngineState(
   // A single probe never changes the condition, because a frozen machine can make one probe time out.
   const isFirstProbe = previous.changingSinceMs === undefined
   if (isFirstProbe || nowMs - sinceMs < neededMs) {
-    const isRecovering = hasAnswered && nowMs - sinceMs >= engineRecoveryMs
-    const condition = isRecovering ? recovering(neededMs, name) : previous.condition
+    const isRecovering = nowMs - sinceMs >= engineRecoveryMs || previous.condition?.reason === engineRecovering
+    const answered = isRecovering ? recovering(neededMs, name) : answering(name)
+    const condition = hasAnswered ? answered : previous.condition
     return { ...previous, changingSinceMs: sinceMs, condition }
   }
   if (hasAnswered) {
@@ -131,9 +132,18 @@ const notStarted = (failedProbe: string, name: string): ActiveCondition => ({
   remedy: 'if this lasts, run "systemctl status docker" on that machine',
 })
 
+/** It keeps the reason, and so the time at which the condition began: a few answers do not end an outage. */
+const answering = (name: string): ActiveCondition => ({
+  type: 'EngineReady',
+  reason: 'EngineUnresponsive',
+  isAnswering: true,
+  message: `the container engine of ${name} answers again. The machine gets new units if that lasts`,
+})
+
 const recovering = (neededMs: number, name: string): ActiveCondition => ({
   type: 'EngineReady',
   reason: engineRecovering,
+  isAnswering: true,
   message:
     `the container engine of ${name} answers again, but has failed repeatedly. ` +
     `The machine gets new units when the engine has answered for ${neededMs / 1000} s`,

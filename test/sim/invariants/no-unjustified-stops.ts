@@ -4,6 +4,7 @@
  * - A user has stopped a unit in its `Requires=`.
  * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
  * - The unit is an instance of a job and has timed out.
+ * - It is unhealthy, and its unit has `RestartUnhealthy=true`.
  * - Its post-start hooks have not succeeded.
  * - Its address is outside the subnet of its machine.
  * - Another container on the machine runs the same unit.
@@ -36,6 +37,7 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container)
       const usesFencing = owner.fence !== undefined
       if (usesFencing && isFenced) return
+      if (isReplacedAsUnhealthy(records, container, owner.unit)) return
       if (hasTimedOut(records, container, machine)) return
       if (owner.overlay && isOutsideSubnet(records, machine, owner.overlay.address)) return
       if (requiresStoppedUnit(records, machine, owner.unit)) return
@@ -59,6 +61,11 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       assertHolds(!shouldRun, name, text)
     },
   }
+}
+
+function isReplacedAsUnhealthy(records: SimulatedCluster['records'], { health }: ContainerFacts, unit: string): boolean {
+  const file = records.units.items.get(units.key(unit))?.value.file ?? ''
+  return health?.status === 'unhealthy' && /^RestartUnhealthy=true$/m.test(file)
 }
 
 function isOutsideSubnet(records: SimulatedCluster['records'], machine: SimulatedMachine, address: string): boolean {

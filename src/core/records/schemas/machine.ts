@@ -33,6 +33,8 @@ const reportedConditionFields = {
    * behind.
    */
   clockAheadMs: Type.Optional(Type.Number()),
+  /** Only for `EngineReady`: the engine answers again. It gets no new units yet, but can start those that it has. */
+  isAnswering: Type.Optional(Type.Literal(true)),
 }
 const conditionSchema = Type.Object({ ...reportedConditionFields, sinceMs: timeMs })
 export type ConditionRecord = Type.Static<typeof conditionSchema>

@@ -523,11 +523,12 @@ const toDiskUse = (disk: DiskSpace): DiskUse => ({
   inodesPercent: inodesPercent(disk),
 })
 
-const toReported = ({ type, reason, message, remedy }: ActiveCondition): ReportedCondition => ({
+const toReported = ({ type, reason, message, remedy, isAnswering }: ActiveCondition): ReportedCondition => ({
   type,
   status: !statusWhenHealthy[type],
   reason,
   // Members reject a heartbeat with a longer text, and the machine would then count as lost.
   message: cutText(message, textMax),
   ...(remedy !== undefined && { remedy: cutText(remedy, textMax) }),
+  ...(isAnswering && { isAnswering }),
 })

@@ -145,7 +145,15 @@ export class SchedulerUpdater {
     if (!cannotStartContainers(this.#input.machine(machine)) || fence !== undefined) return false
     if (this.#input.unit(unit)?.rules.global === true) return false
     const state = this.#stateOf({ machine, unit })
-    return state !== undefined && (state.isWaiting || this.#isEngineOverdue(machine, unit))
+    if (state === undefined) return false
+    return (state.isWaiting && !this.#startsAgain(machine)) || this.#isEngineOverdue(machine, unit)
+  }
+
+  /** The condition outlasts a hang. Containers often restart in that time, because the hang has failed their health checks. */
+  #startsAgain(machine: string): boolean {
+    if (this.#input.machine(machine)?.readonlyFilesystem === true) return false
+    const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
+    return conditions.some(({ isAnswering }) => isAnswering)
   }
 
   /**

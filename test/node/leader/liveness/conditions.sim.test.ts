@@ -113,6 +113,26 @@ t.test(
   },
 )
 
+t.test('a container that a hang has made unhealthy restarts on its own machine', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const service = 'Restart=always\nRestartSec=5\nTimeoutStopSec=1'
+  await startUnit(cluster, 'web.service', unitFile('RestartUnhealthy=true', { service }))
+  await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
+  const machine = cluster.machines.find(({ engine }) => engine.running.length > 0)!
+  const { engine } = machine
+  const { id } = engine.running[0]!
+  engine.setHealth(id, { status: 'healthy', output: '' })
+  await cluster.runFor(2000)
+  engine.hang()
+  t.ok(await waitForConditions(cluster, machine, ['EngineReady=false']))
+  engine.resume()
+  engine.setHealth(id, { status: 'unhealthy', output: 'bad address' })
+  await cluster.runFor(20_000)
+  t.same(await eventMessages(cluster, 'unit.moving'), [])
+  t.same(machinesRunning(cluster, 'web.service'), [machine.name])
+  t.equal(engine.starts, 2)
+})
+
 t.test('an agent that starts while its engine hangs keeps its running units', async (t) => {
   const cluster = await startWithOneVoter(3)
   const names = [1, 2, 3, 4, 5, 6].map((number) => `job-${number}.service`)
