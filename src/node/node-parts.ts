@@ -2,6 +2,7 @@
 import { isJangadaError, JangadaError } from '../base/errors.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import { Agent } from './agent/agent.ts'
+import { probeEngineCall } from './agent/engine/probe-call.ts'
 import { execCall, execInputCall } from './agent/exec/exec.ts'
 import { probeAddressCall } from './agent/floating-addresses.ts'
 import type { NameService } from './agent/overlay/name-service.ts'
@@ -108,6 +109,7 @@ export function handlersOf(context: PartContext, parts: Parts): readonly Handler
     findNeedsHandler(context.engine.containers, context.host),
     inspectionHandler(inspect),
     handle(bootsCall, () => ({ wallMs: clock.wallMs(), boots: boots() })),
+    handle(probeEngineCall, async () => !(await context.engine.containers.probeEngine())),
     handle(wakeCall, wake),
     handle(probeAddressCall, ({ address }) => agent().floatingAddresses.findUser(address)),
     handle(addressesInUseCall, (addresses) => agent().addressesInUse(addresses)),

@@ -33,7 +33,7 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
   if (!isCompared(replica, input)) return { isInDoubt: false, findings: {} }
   const { service, watch } = input
   const { pointer, turn, rules, machine = '' } = replica
-  const intervals = service.responsesOf(pointer.hash)
+  const intervals = service.responsesOf(pointer.hash, pointer.revision)
   const comparison = compareErrorRates(intervals, pointer.revision)
   if (comparison.kind === 'worse')
     return { isInDoubt: true, findings: { failure: comparison.reason } }

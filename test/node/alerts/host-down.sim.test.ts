@@ -308,11 +308,8 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
     each.engine.running.some(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service'),
   )!
   engine.hang()
-  for (let second = 0; second < 90 && !isHanging; second += 1) {
-    await cluster.runFor(1000)
-    isHanging = (await cli('ps shop')).includes('unknown')
-  }
-  t.ok(isHanging)
-  await cluster.runFor(8000)
+  isHanging = true
+  await cluster.runFor(25_000)
+  t.match(await cli('ps shop'), 'unknown')
   t.notMatch(await cli('status'), '5xx')
 })

@@ -5,13 +5,16 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
 import { proxyService } from '../../../base/network/proxy.ts'
+import { pointerOn } from '../../../base/units/services.ts'
 import {
   addTallies,
+  compareErrorRates,
   type Interval,
   noResponses,
   type Tally,
 } from '../../../core/rollout/error-rates.ts'
 import { doubtMsMax, intervalMs } from '../../../core/rollout/evidence.ts'
+import { probeEngineCall } from '../../agent/engine/probe-call.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { revisionCountsCall } from '../../metrics/messages.ts'
 import type { Call, ResponseOf, Sent } from '../../wire/calls.ts'
@@ -20,6 +23,8 @@ import { Runner } from '../runner.ts'
 
 /** A series ends when the rollout has not asked for it for this long. That covers the start of most next containers. */
 const unaskedMsMax = 15_000
+/** An engine that needs longer for a probe may have delayed the name lookups of its containers too. */
+const probeMsMax = 3000
 
 type Counts = NonNullable<ResponseOf<typeof revisionCountsCall>>
 
@@ -33,6 +38,8 @@ export interface ResponseCalls {
 
 interface Series {
   readonly service: string
+  /** The new revision. */
+  readonly revision: string
   askedMs: number
   /** Undefined until the proxies have been asked once. Covers about `doubtMsMax`. */
   intervals: readonly Interval[] | undefined
@@ -60,11 +67,12 @@ export class ResponseCollector {
   }
 
   /** See `responsesOf` in `ServiceSituation`. Each `trial` has its own series. */
-  intervalsOf(service: string, trial: string): readonly Interval[] {
+  intervalsOf(service: string, revision: string, trial: string): readonly Interval[] {
     const key = `${service} ${trial}`
     const askedMs = this.#context.clock.monotonicMs()
     const series = this.#series.get(key) ?? {
       service,
+      revision,
       askedMs,
       intervals: undefined,
       counters: new Map(),
@@ -83,24 +91,45 @@ export class ResponseCollector {
     const all = [...this.#series.values()]
     if (all.length === 0) return
     const answers = await this.#askProxies(all.map(({ service }) => service))
-    for (const series of all) {
-      addInterval(series, answers)
-      // The engine has hung for some seconds before its agent says so.
-      if (this.#hasSilentEngine(series.service))
-        series.intervals = series.intervals?.map(() => new Map())
-    }
+    await Promise.all(all.map((series) => this.#addInterval(series, answers)))
     this.#runner.wakeAfter(intervalMs)
   }
 
-  /** Whether a new version runs on an engine that hangs. It resolves no names there, which is not the version's fault. */
-  #hasSilentEngine(service: string): boolean {
+  /** A container resolves no names while its engine hangs. So errors convict a version only after its engines have answered. */
+  async #addInterval(series: Series, answers: ReadonlyMap<string, Counts>): Promise<void> {
+    const intervals = countInterval(series, answers)
+    const { kind } = compareErrorRates(intervals, series.revision)
+    // A suspicion holds the turn while the engines are asked.
+    if (kind !== 'worse') series.intervals = intervals
+    if (kind === 'no-worse') return
+    const probes = Array.from(this.#machinesOf(series), (each) => this.#doesEngineAnswer(each))
+    series.intervals = (await Promise.all(probes)).includes(false) ? [] : intervals
+  }
+
+  /** The ready machines that have the new revision. */
+  #machinesOf({ service, revision }: Series): ReadonlySet<string> {
     const model = this.#model
-    const stable = model.statuses.get(service)?.value.stable
-    for (const unit of model.unitsOf(service)) {
-      if (model.units.get(unit)?.value.revision === stable) continue
-      for (const machine of model.machinesOf(unit))
-        if (model.states.get(machine, unit)?.value.run.state === 'unknown') return true
+    const machines = new Set<string>()
+    for (const name of model.unitsOf(service)) {
+      const unit = model.units.get(name)?.value
+      for (const machine of model.machinesOf(name)) {
+        const isReady = model.machines.get(machine)?.value.status === 'ready'
+        if (unit && isReady && pointerOn(unit, machine).revision === revision) machines.add(machine)
+      }
     }
+    return machines
+  }
+
+  async #doesEngineAnswer(machine: string): Promise<boolean> {
+    const { askMachine, clock, log } = this.#context
+    const deadlineMs = clock.monotonicMs() + probeMsMax
+    try {
+      const hasAnswered = await askMachine(machineId(machine), probeEngineCall, {})
+      if (hasAnswered && clock.monotonicMs() <= deadlineMs) return true
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+    }
+    log.info('ignoring the errors of a new version, because its engine is silent', { machine })
     return false
   }
 
@@ -127,7 +156,8 @@ export class ResponseCollector {
   }
 }
 
-function addInterval(series: Series, answers: ReadonlyMap<string, Counts>): void {
+/** Updates the counters of the series, and returns its intervals with the new one. */
+function countInterval(series: Series, answers: ReadonlyMap<string, Counts>): readonly Interval[] {
   const interval = new Map<string, Tally>()
   const counters = new Map<string, Counts>()
   for (const [machine, all] of answers) {
@@ -145,8 +175,7 @@ function addInterval(series: Series, answers: ReadonlyMap<string, Counts>): void
     }
   }
   series.counters = counters
-  series.intervals =
-    series.intervals === undefined
+  return series.intervals === undefined
       ? []
       : [...series.intervals, interval].slice(-doubtMsMax / intervalMs)
 }
