@@ -3,7 +3,7 @@
  */
 import type Docker from 'dockerode'
 import type { ContainerFacts, ContainerHealth, ImageFacts } from '../../base/units/engine-facts.ts'
-import { EngineRefusal, JangadaError } from '../../base/errors.ts'
+import { EngineRefusal, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
 import type {
   ContainerEvent,
@@ -59,6 +59,8 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 
 /** The maximum number of simultaneous `docker inspect` requests. */
 const parallelRequestsMax = 8
+/** A listing fails when the inspection of one container has timed out this often. */
+const inspectionTriesMax = 3
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
 /**
@@ -251,7 +253,7 @@ class DockerEngine implements Containers {
       await Promise.all(
         batch.map(async ({ Id, State }) => {
           const exit = State === 'running' ? this.#announcedExits.get(Id) : undefined
-          const facts = await (exit === undefined ? this.#inspect(Id) : this.#addReportedBy(exit))
+          const facts = await (exit === undefined ? this.#inspectPatiently(Id) : this.#addReportedBy(exit))
           if (facts === undefined) known.delete(Id)
           else known.set(Id, facts)
         }),
@@ -494,6 +496,25 @@ class DockerEngine implements Containers {
   /** The result leaves out containers that have ended or were removed. */
   usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>> {
     return this.#usageReader.read(ids)
+  }
+
+  /**
+   * An inspection waits while the engine starts the container or cleans up after it, which takes seconds on a busy machine.
+   * That says nothing about the other containers, as long as the engine answers its probes.
+   */
+  async #inspectPatiently(id: string): Promise<ContainerFacts | undefined> {
+    for (let tries = 1; ; tries += 1) {
+      try {
+        return await this.#inspect(id)
+      } catch (error) {
+        if (!isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
+        const failed = await this.probeEngine()
+        if (failed === undefined && tries < inspectionTriesMax) continue
+        const others = failed === undefined ? 'but answers other requests' : `or "${failed.command}"`
+        const message = `the container engine does not answer "docker inspect ${id.slice(0, 12)}" ${others}`
+        throw new JangadaError('JGD_ENGINE_DOWN', message, { cause: error })
+      }
+    }
   }
 
   async #inspect(id: string): Promise<ContainerFacts | undefined> {

@@ -516,3 +516,11 @@ t.test(
     t.strictSame(listed, [])
   },
 )
+
+t.test('a listing outlasts a container that is locked for a while, but not forever', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t, undefined, 500)
+  scriptedEngine.delayed.add(ids[0])
+  await t.rejects(engine.list('a', 'b'), { code: 'JGD_ENGINE_DOWN' })
+  void scriptedEngine.untilDelayed().then(() => scriptedEngine.delayed.clear())
+  t.equal((await engine.list('a', 'b')).length, 2)
+})
