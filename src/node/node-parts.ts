@@ -32,6 +32,7 @@ import type { NodeLogs } from './logs/node-logs.ts'
 import { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 import { findNeedsHandler } from './what-if/calls.ts'
+import { proposeImageCall, recordFirstImage } from './peer-images/first-images.ts'
 import { PeerImages } from './peer-images/peer-images.ts'
 import type { BmcCalls } from './power/bmc-calls.ts'
 import type { MachinePower } from './power/machine-power.ts'
@@ -110,6 +111,7 @@ export function handlersOf(context: PartContext, parts: Parts): readonly Handler
     inspectionHandler(inspect),
     handle(bootsCall, () => ({ wallMs: clock.wallMs(), boots: boots() })),
     handle(probeEngineCall, async () => !(await context.engine.containers.probeEngine())),
+    handle(proposeImageCall, (image, { peer }) => recordFirstImage(store, peer.machineId, image)),
     handle(wakeCall, wake),
     handle(probeAddressCall, ({ address }) => agent().floatingAddresses.findUser(address)),
     handle(addressesInUseCall, (addresses) => agent().addressesInUse(addresses)),
@@ -169,6 +171,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
       loadImage: (...args) => archives.load(...args),
     },
     copyImage: (...args) => parts.peerImages.copy(...args),
+    proposeImage: (proposal) => core.forwarder.callLeader(proposeImageCall, proposal),
     volumeAgent: parts.volumes,
     jobReports: parts.jobs,
     heartbeats: core.heartbeatTransport(),

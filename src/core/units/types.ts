@@ -285,6 +285,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly blobs: readonly string[]
   /** The image that the unit's revision has recorded. The agent sets this field. */
   readonly pinnedImage?: PinnedImage
+  /** In place of `pinnedImage`: the revision had recorded none when the agent read it. */
+  readonly unpinnedRevision?: { readonly id: string; readonly file: string }
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
   /**

@@ -22,6 +22,7 @@ import type { AccessLogFiles } from '../../ports/files/access-log-files.ts'
 import type { SecretFiles } from '../../ports/files/secret-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { HeartbeatTransport } from './status/heartbeat.ts'
+import type { ProposeImage } from './images/pinned-images.ts'
 import type { JobReports } from './job-instances.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas/machine.ts'
 import type { MachineConditionsOptions } from './status/machine-conditions.ts'
@@ -82,6 +83,7 @@ export interface AgentOptions
   readonly names: NameService
   readonly blobs: AgentBlobs
   readonly copyImage: CopyImage
+  readonly proposeImage: ProposeImage
   /** The state directory. */
   readonly disk: Disk
   readonly clock: Clock

@@ -684,6 +684,7 @@ export class Agent {
       containers,
       pull: this.#imageGc.pull,
       copyImage: this.#imageGc.remembering(copyImage),
+      proposeImage: this.#options.proposeImage,
       attachments: this.#attachments,
       clock,
       host,

@@ -249,9 +249,12 @@ export class PlacedUnits implements RangeCopy {
       }
       const isPinnable = pinnableImageOf(parsed.spec) !== undefined
       const pinnedImage = isPinnable ? await readPinnedImage(store, record) : undefined
+      const { revision: id, file } = record
+      const isUnpinned = isPinnable && pinnedImage === undefined && id !== undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
         ...(pinnedImage?.name === parsed.spec.image && { pinnedImage }),
+        ...(isUnpinned && { unpinnedRevision: { id, file } }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
         ...(record.isUnprivileged && { isUnprivileged: true }),
       }

@@ -89,7 +89,7 @@ export async function chooseRevision(
 ): Promise<RevisionRecord> {
   const read = async (id: string | undefined): Promise<RevisionRecord | undefined> =>
     id === undefined ? undefined : (await readLocalRecord(store, revisions, service, id))?.value
-  // Only a digest that a machine has reported has an `id`. Other machines may have started with other images by then.
+  // Only a digest that a machine has proposed has an `id`. Other machines may have started with images from no registry.
   const fits = ({ id, image }: RevisionRecord): boolean =>
     newest === undefined ||
     (image?.digest === newest.digest &&

@@ -256,6 +256,7 @@ t.test('only the reviewed calls are open to restricted workers', async (t) => {
     'heartbeat.send',
     'identity.ask',
     'image.locate',
+    'image.propose',
     'image.read',
     'job.mayStart',
     'job.needsReport',

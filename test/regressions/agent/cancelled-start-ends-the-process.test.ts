@@ -22,7 +22,8 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     engineContainerName: () => undefined,
     containers,
     pull: (...all) => containers.pull(...all),
-    copyImage: async () => false,
+    proposeImage: () => Promise.reject(new Error('no leader')),
+copyImage: async () => false,
     attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
     fence: {

@@ -210,18 +210,32 @@ t.test('canaries get a newer image, and the next "up" gives it to the others', a
   t.same(versions(), [2, 2])
 })
 
-t.test('"--pull always" updates replicas that have started with different images', async (t) => {
-  for (const stale of [0, 1]) {
-    const { engines, publish, succeeds, write, versions } = await start(t)
-    write({ deploy: { replicas: 3 } })
-    engines[stale]!.imageStore.pull(image)
-    publish()
-    for (const each of engines) if (each !== engines[stale]) each.imageStore.pull(image)
-    await succeeds('compose up --spread')
-    t.same(versions(), [1, 2, 2])
-    await succeeds('compose up --pull always')
-    t.same(versions(), [2, 2, 2])
-  }
+t.test('replicas that start together run one image, whatever their machines have', async (t) => {
+  const { cluster, engines, publish, succeeds, write, versions } = await start(t)
+  write({ deploy: { replicas: 3 } })
+  engines[0]!.imageStore.pull(image)
+  publish()
+  engines[1]!.imageStore.pull(image)
+  publish()
+  await succeeds('compose up --spread')
+  const [first] = versions()
+  t.same(versions(), [first, first, first])
+  t.same(engines.map(({ starts }) => starts), [1, 1, 1])
+  for (const machine of cluster.machines.slice(1)) machine.losePower()
+  engines[0]!.killContainer(engines[0]!.running[0]!.id)
+  await cluster.runFor(3000)
+  t.same(versions(), [first], 'a restart needs no quorum')
+})
+
+t.test('"--pull always" updates a replica that has started with a loaded image', async (t) => {
+  const { engines, succeeds, write, versions } = await start(t)
+  write({ deploy: { replicas: 3 } })
+  engines[0]!.imageStore.add(image)
+  for (const each of engines.slice(1)) each.imageStore.pull(image)
+  await succeeds('compose up --spread')
+  t.same(versions(), [0, 1, 1])
+  await succeeds('compose up --pull always')
+  t.same(versions(), [1, 1, 1])
 })
 
 t.test('an image from no registry is not pinned', async (t) => {

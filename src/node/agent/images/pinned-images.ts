@@ -6,16 +6,22 @@ import {
   isCopyTag,
   type PinnedImage,
 } from '../../../base/units/image-digests.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import { normalizeImageName } from '../../../core/image-gc/image-names.ts'
 import { pinnableImageOf } from '../../../core/units/pinnable-image.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Images } from '../../../ports/engine/images.ts'
+import { pinnableImageIn } from '../../cluster-state/unit-files.ts'
+import type { ImageProposal } from '../../peer-images/first-images.ts'
 
 /** The answer only chooses between two ways to get an image, so a start does not wait long for it. */
 const resolveMs = 5000
 
 type Engine = Pick<Containers, 'imageId' | 'imageNames' | 'resolveImage' | 'tagImage'>
+
+/** Resolves with the image that the revision has recorded. */
+export type ProposeImage = (proposal: ImageProposal) => Promise<PinnedImage>
 
 export interface LocalImage {
   /** The name with which the container is created. */
@@ -27,7 +33,7 @@ export interface LocalImage {
 export class PinnedImages {
   readonly #engine: Engine
   /**
-   * The images that units have run whose revisions had no digest when the agent read them. So a restart keeps its image,
+   * The images of units whose revisions had no digest when the agent read them. So a restart keeps its image,
    * and needs no read of the store.
    */
   readonly #started = new WeakMap<ContainerUnitSpec, PinnedImage>()
@@ -41,17 +47,34 @@ export class PinnedImages {
   }
 
   /**
-   * Undefined if the unit's image is pinned, and this machine lacks it. `image` is the one that the file names. An image
-   * that is found by its digest is found again after its tag has moved.
+   * Undefined if the unit's image is pinned, and this machine lacks it, or if `agree` must pin it first. `image` is the one
+   * that the file names. An image that is found by its digest is found again after its tag has moved.
    */
   async find(spec: ContainerUnitSpec, image: string): Promise<LocalImage | undefined> {
     const pin = this.pinOf(spec)
     if (pin === undefined) {
       if (image.includes('@')) await keepDigest(this.#engine, image)
       const isPinnable = pinnableImageOf(spec) === image
-      return { reference: image, pin: isPinnable ? await this.#identify(image) : undefined }
+      const own = isPinnable ? await this.#identify(image) : undefined
+      return own !== undefined && this.needsPin(spec) ? undefined : { reference: image, pin: own }
     }
     return this.findPinned(pin, image)
+  }
+
+  /** Whether the unit's revision can record an image, and this machine knows of none. */
+  needsPin(spec: ContainerUnitSpec): boolean {
+    const { name, image, unpinnedRevision: revision } = spec
+    if (revision === undefined || this.pinOf(spec) !== undefined) return false
+    return pinnableImageIn(serviceOf(name), revision.file) === image
+  }
+
+  /** Proposes the image under the tag, unless it has come from no registry. Rejects like `propose`. */
+  async agree(spec: ContainerUnitSpec, propose: ProposeImage): Promise<void> {
+    const revision = spec.unpinnedRevision?.id
+    const own = await this.#identify(spec.image)
+    if (revision === undefined || own === undefined) return
+    const { name: _name, ...image } = own
+    this.#started.set(spec, await propose({ unit: spec.name, revision, ...image }))
   }
 
   async findPinned(pin: PinnedImage, image: string): Promise<LocalImage | undefined> {

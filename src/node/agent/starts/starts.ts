@@ -42,7 +42,7 @@ import type { JobInstances } from '../job-instances.ts'
 import type { KeptVolumes } from '../volumes/kept-volumes.ts'
 import type { ClusterSocket } from '../overlay/cluster-socket.ts'
 import type { UnitAddresses } from '../overlay/unit-addresses.ts'
-import { type LocalImage, PinnedImages } from '../images/pinned-images.ts'
+import { type LocalImage, PinnedImages, type ProposeImage } from '../images/pinned-images.ts'
 import { PullQueue } from '../images/pull-queue.ts'
 import { StartTimeout } from './timeout.ts'
 import { AdaptiveStartLimit } from './adaptive-limit.ts'
@@ -82,6 +82,7 @@ export interface StartsOptions extends ContainerContext {
   /** Like `Containers.pull`. */
   readonly pull: Containers['pull']
   readonly copyImage: CopyImage
+  readonly proposeImage: ProposeImage
   readonly attachments: Pick<Attachments, 'waitForClient'>
   readonly clock: Clock
   readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
@@ -120,6 +121,7 @@ export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
 
 /** Twice the time for which `compose run` waits for a node that restarts. */
 const clientWaitMsMax = 120_000
+const proposeAgainMs = 1000
 
 export const preparing: StartProgress = { state: 'waiting', reason: 'preparation' }
 const pulling = { state: 'pulling' } as const
@@ -225,7 +227,7 @@ export class Starts {
             `image ${image} is not on this machine, and --pull=never is set`,
           )
         }
-        await this.#fetchMissing(image, { ...context, spec: own })
+        await this.#provideImage(image, { ...context, spec: own })
       }
       return { kind: 'pulled' }
     } catch (error) {
@@ -343,7 +345,7 @@ export class Starts {
 
   async #startOrFetch(complete: CompleteContainer, attempt: Attempt): Promise<void> {
     if (await this.#createAndStart(complete, attempt)) return
-    await this.#fetchMissing(complete.container.Image, attempt)
+    await this.#provideImage(complete.container.Image, attempt)
     if (await this.#createAndStart(complete, attempt)) return
     throw missingAfterPullError(complete.container.Image)
   }
@@ -529,6 +531,38 @@ export class Starts {
       await this.#pull(ready.container.Image, attempt)
   }
 
+  /** Gets an image that `PinnedImages.find` has not found. A revision records its image first, which may be another one. */
+  async #provideImage(image: string, attempt: PullContext): Promise<void> {
+    const { spec, signal } = attempt
+    if (this.#pins.needsPin(spec)) {
+      const id = await rejectOnAbort(this.#options.containers.imageId(image), signal)
+      if (id === undefined) await this.#fetchMissing(image, attempt)
+      await this.#agreeOnImage(attempt)
+      if (await rejectOnAbort(this.#pins.find(spec, image), signal)) return
+    }
+    await this.#fetchMissing(image, attempt)
+  }
+
+  /** Waits while the leader does not answer, and pauses the unit's time limit. */
+  async #agreeOnImage({ spec, signal, timeout, report }: PullContext): Promise<void> {
+    const { proposeImage, clock } = this.#options
+    const proposeUntilAnswered: ProposeImage = async (proposal) => {
+      for (;;) {
+        signal.throwIfAborted()
+        try {
+          return await rejectOnAbort(proposeImage(proposal), signal)
+        } catch (error) {
+          signal.throwIfAborted()
+          report(preparing, `waits until the leader has recorded its image: ${describeError(error)}`)
+        }
+        await sleep(clock, proposeAgainMs, signal)
+      }
+    }
+    timeout.pause()
+    await rejectOnAbort(this.#pins.agree(spec, proposeUntilAnswered), signal)
+    timeout.resume()
+  }
+
   /** Copies an image from another machine, or else pulls it. */
   async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
     const { spec, signal, timeout, report } = attempt
@@ -675,7 +709,7 @@ function nameOf({ action, spec }: Attempt, { preStart, postStart }: ReadyContain
 
 /** The digest that a revision has recorded does not apply to a hook with another image. */
 function specForImage(spec: ContainerUnitSpec, { Image }: ContainerSpec, image = Image) {
-  const { pinnedImage: _pinnedImage, ...unpinned } = spec
+  const { pinnedImage: _pinnedImage, unpinnedRevision: _revision, ...unpinned } = spec
   return image === Image ? spec : unpinned
 }
 

@@ -9,7 +9,6 @@ import type { Compare, Operation } from '../../../core/store/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { type EventWriter, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
-import { withDigest, withFirstImages } from './first-images.ts'
 import { projectsOf, unusedRevisions } from './situations.ts'
 
 export interface Writes {
@@ -30,13 +29,13 @@ const hasRevision = (key: string, to: number): Compare => ({
   to,
 })
 
-/** Images come first, so that a unit whose turn begins finds them. The status comes last, because it says that the writes before it were made. */
+/** The status comes last, because it says that the writes before it were made. */
 export function writesOf(
   writer: EventWriter,
   model: ClusterModel,
   service: ServiceSituation,
   units: Rows<UnitSituation>,
-  { writes, status, stopsFirst, visited }: Step,
+  { writes, status, stopsFirst }: Step,
 ): readonly Writes[] {
   const { name, record, observed } = service
   const serviceKey = keyspace.services.key(name)
@@ -50,9 +49,6 @@ export function writesOf(
       next === undefined ? remove(keyspace.units.key(unit)) : keyspace.units.put(next, unit),
       ...(forgetsCrashes ? [remove(keyspace.crashes.key(unit))] : []),
     ),
-  )
-  const images = withFirstImages(model, name, visited).flatMap((each) =>
-    guarded([unchanged(each.key, each)], keyspace.revisions.put(each.value, name, each.value.id)),
   )
   const last = statusOperations(writer, service, status && withDigest(model, service, status))
   if (stopsFirst !== undefined) {
@@ -71,7 +67,7 @@ export function writesOf(
     const { rollback: _rollback, ...rest } = record
     last.push(keyspace.services.put(rest, name))
   }
-  const all = [...images, ...ofUnits, ...guarded([], ...last)]
+  const all = [...ofUnits, ...guarded([], ...last)]
   if (all.length > 0) return all
   // A client that makes a unit point to a revision outside the history writes that revision again, which fails this guard.
   const projects = projectsOf(model, name).map((each) => unchanged(each.key, each))
@@ -79,6 +75,17 @@ export function writesOf(
     const key = keyspace.revisions.key(name, id)
     return guarded([unchanged(key, model.revisions.items.get(key)), ...projects], remove(key))
   })
+}
+
+/** Adds the digest of the service's current revision to its status. */
+function withDigest(
+  model: Pick<ClusterModel, 'revisions'>,
+  { name, record }: ServiceSituation,
+  status: ServiceStatus,
+): ServiceStatus {
+  const current = record?.kind === 'counted' ? record.target : record?.history.at(-1)?.version
+  const image = current && model.revisions.get(name, current.revision)?.value.image
+  return image === undefined ? status : { ...status, registryDigest: image.digest }
 }
 
 function statusOperations(
