@@ -8,9 +8,11 @@ import type { RevisionRecord } from '../../core/records/schemas/service.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import {
+  type Decision,
   readLocalRecord,
   type StoreContext,
   timeSlicedReader,
+  unchanged,
 } from '../cluster-state/record-access.ts'
 import { pinnableImageIn } from '../cluster-state/unit-files.ts'
 
@@ -109,4 +111,20 @@ export async function chooseRevision(
     return plain
   const id = revisionWithDigest(hash, image.digest)
   return (await read(id)) ?? { v: 1, service, id, file, image }
+}
+
+/**
+ * Stores a revision. An existing one is written again, so that the rollout controller does not delete it at the same time.
+ * That must not erase an image that it records meanwhile. The guard compares values, so that such writes do not conflict.
+ */
+export async function keepRevision(
+  { store }: Pick<StoreContext, 'store'>,
+  revision: RevisionRecord,
+): Promise<Omit<Decision<void>, 'value'>> {
+  const key = revisions.key(revision.service, revision.id)
+  const stored = (await store.range({ key }, 'local')).items[0]?.value
+  return {
+    compare: [stored ? { target: 'value', key, is: '=', to: stored } : unchanged(key, undefined)],
+    then: [{ kind: 'put', key, value: stored ?? revisions.encode(revision) }],
+  }
 }

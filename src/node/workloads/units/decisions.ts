@@ -5,7 +5,6 @@ import type { CallerPermissions } from '../../../core/records/schemas/autoscale.
 import {
   clusterSettings,
   crashes,
-  revisions,
   secrets,
   services,
   serviceStatuses,
@@ -66,7 +65,7 @@ import { type RolloutRules } from '../../../core/rollout/types.ts'
 import { putEntry, type Restoration } from '../history.ts'
 import { requireStartFirstHolds } from './update-check.ts'
 import { fileHashOf } from '../../../base/units/image-digests.ts'
-import { chooseRevision, type RevisionRequest } from '../revisions.ts'
+import { chooseRevision, keepRevision, type RevisionRequest } from '../revisions.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { eventUnitsMax } from '../../../core/records/schemas/event.ts'
 import { claimHosts, type HostClaims } from '../hosts.ts'
@@ -370,6 +369,7 @@ export async function decideNew(
     ? { ...found.value, submittedMs: unit.submittedMs, next: checked.version }
     : { ...withHold(moved), ...(turn && { turn }) }
   const isKept = older.includes(pointer.revision)
+  const revision = isKept ? { compare: [], then: [] } : await keepRevision(context, checked.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
   const { restores, instances } = source
   const entry = { version: checked.version, rules, restores, instances }
@@ -379,11 +379,11 @@ export async function decideNew(
       unchanged(units.key(name), found),
       unchanged(services.key(serviceOf(name)), service),
       ...checked.claims.compare,
+      ...revision.compare,
     ],
     then: [
       ...checked.claims.then,
-      // An existing revision is written again, so that the rollout controller does not delete it at the same time.
-      ...(isKept ? [] : [revisions.put(checked.revision, serviceOf(name), pointer.revision)]),
+      ...revision.then,
       units.put(record, name),
       ...(kind === 'instance' ? [] : [await putEntry(context, permissions, name, service, entry)]),
       ...(waits ? [] : [forgetCrashes(name)]),

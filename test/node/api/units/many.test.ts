@@ -1,4 +1,6 @@
 import t from 'tap'
+import { revisions } from '../../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { type AskOptions, makeNode, type Node, unitFile } from '../fixture.ts'
 import { newTokenOptions } from '../jobs/fixture.ts'
 
@@ -63,4 +65,20 @@ t.test('one instance among many is refused if its number makes it privileged', a
   const { value } = await node.ask('POST', '/v1/unit-changes?action=submit', { units }, token)
   const refused = value.failed.map(({ name }: { name: string }) => name)
   t.same(refused, ['web@8.service', 'db@1.service', 'db@2.service', 'db@3.service'])
+})
+
+t.test('another instance does not erase the image that its revision records meanwhile', async (t) => {
+  const node = await makeNode()
+  const { store } = node
+  await change(node, 'submit', instances('web', 1))
+  const read = async () => (await listRecords(store, revisions, 'local'))[0]!.value
+  const pinned = { ...(await read()), image: { name: 'app', digest: `sha256:${'d'.repeat(64)}` } }
+  const { transact } = store
+  store.transact = (transaction) => {
+    store.transact = transact
+    store.put(revisions.put(pinned, pinned.service, pinned.id))
+    return transact(transaction)
+  }
+  await change(node, 'submit', instances('web', 2))
+  t.same(await read(), pinned)
 })
