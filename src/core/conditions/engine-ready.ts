@@ -92,7 +92,8 @@ export function updateEngineState(
   // A single probe never changes the condition, because a frozen machine can make one probe time out.
   const isFirstProbe = previous.changingSinceMs === undefined
   if (isFirstProbe || nowMs - sinceMs < neededMs) {
-    const isRecovering = nowMs - sinceMs >= engineRecoveryMs || previous.condition?.reason === engineRecovering
+    const isRecovering =
+      nowMs - sinceMs >= engineRecoveryMs || previous.condition?.reason === engineRecovering
     const answered = isRecovering ? recovering(neededMs, name) : answering(name)
     const condition = hasAnswered ? answered : previous.condition
     return { ...previous, changingSinceMs: sinceMs, condition }

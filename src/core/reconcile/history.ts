@@ -190,7 +190,11 @@ function restoreHistory(
  * A crash loop goes on after a reboot, but its next run starts like a first one: at once, and after its dependencies. The
  * failures before a run that lasted until the reboot no longer count.
  */
-function afterReboot(counts: UnitHistory, reported: ReportedState, desired: DesiredUnit): UnitHistory {
+function afterReboot(
+  counts: UnitHistory,
+  reported: ReportedState,
+  desired: DesiredUnit,
+): UnitHistory {
   const isBetweenRuns = waitsForRestart(reported) || isBeingStarted(reported)
   return isBetweenRuns ? { ...counts, lastRun: undefined } : newHistory(desired)
 }

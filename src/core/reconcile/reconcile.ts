@@ -192,7 +192,11 @@ function makeViews(
       history: input.history.get(name),
       reported: input.reported?.get(name),
     }
-    const updated = updateHistory(withInterrupted(view, input.interrupted), input.bootId, input.nowMs)
+    const updated = updateHistory(
+      withInterrupted(view, input.interrupted),
+      input.bootId,
+      input.nowMs,
+    )
     const history = updated && resumePause(updated, view.reported, input)
     const current = chooseCurrentContainer(view.desired, view.containers, history)
     return {

@@ -8,7 +8,13 @@ import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { pointerOn, serviceOf } from '../../base/units/services.ts'
 import { registryDigest, text } from '../../core/records/fields.ts'
 import { placements, revisions, units } from '../../core/records/keyspace.ts'
-import { decideAndCommit, readLocalRecord, readRecord, type RecordStore, unchanged } from '../cluster-state/record-access.ts'
+import {
+  decideAndCommit,
+  readLocalRecord,
+  readRecord,
+  type RecordStore,
+  unchanged,
+} from '../cluster-state/record-access.ts'
 import { grantsAccess } from '../cluster-state/startable-units.ts'
 import { pinnableImageIn } from '../cluster-state/unit-files.ts'
 import { keyPartSchema } from '../secrets/calls.ts'
@@ -41,7 +47,8 @@ export function recordFirstImage(
     const placement = (await readRecord(store, placements, machine, unit))?.value
     const record = (await readLocalRecord(store, units, unit))?.value
     const pointer = record && pointerOn(record, machine)
-    const isPlaced = grantsAccess(placement) && pointer?.revision === revision && pointer.hash === placement?.hash
+    const isPlaced =
+      grantsAccess(placement) && pointer?.revision === revision && pointer.hash === placement?.hash
     const found = isPlaced ? await readLocalRecord(store, revisions, service, revision) : undefined
     if (found?.value.image) return { value: found.value.image, compare: [], then: [] }
     const name = found && pinnableImageIn(service, found.value.file)

@@ -253,7 +253,9 @@ class DockerEngine implements Containers {
       await Promise.all(
         batch.map(async ({ Id, State }) => {
           const exit = State === 'running' ? this.#announcedExits.get(Id) : undefined
-          const facts = await (exit === undefined ? this.#inspectPatiently(Id) : this.#addReportedBy(exit))
+          const facts = await (exit === undefined
+            ? this.#inspectPatiently(Id)
+            : this.#addReportedBy(exit))
           if (facts === undefined) known.delete(Id)
           else known.set(Id, facts)
         }),
@@ -510,7 +512,8 @@ class DockerEngine implements Containers {
         if (!isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
         const failed = await this.probeEngine()
         if (failed === undefined && tries < inspectionTriesMax) continue
-        const others = failed === undefined ? 'but answers other requests' : `or "${failed.command}"`
+        const others =
+          failed === undefined ? 'but answers other requests' : `or "${failed.command}"`
         const message = `the container engine does not answer "docker inspect ${id.slice(0, 12)}" ${others}`
         throw new JangadaError('JGD_ENGINE_DOWN', message, { cause: error })
       }

@@ -264,6 +264,7 @@ function start(): MachineOverlay {
     usedMachines: () => new Set<string>(),
     avoid: ignore,
     onPortsApplied: ignore,
+    onReady: () => undefined,
   })
   machineOverlay.onBootRecorded()
   return machineOverlay

@@ -140,7 +140,7 @@ export class AgentFixture {
       socketServer: new SimulatedSocketServer(),
       blobs: this.blobs,
       proposeImage: () => Promise.reject(new Error('no leader')),
-copyImage: async () => false,
+      copyImage: async () => false,
       machineId: ownId,
       clusterId: cluster,
       store: this.store,

@@ -60,7 +60,7 @@ export const realAgent = (
     socketServer: new SimulatedSocketServer(),
     blobs: noBlobs,
     proposeImage: () => Promise.reject(new Error('no leader')),
-copyImage: async () => false,
+    copyImage: async () => false,
     machineId: ownId,
     clusterId: clusterId('c'.repeat(32)),
     containers: dockerContainers({ socketPath: engineSocket(initPid) }),

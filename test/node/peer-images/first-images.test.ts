@@ -36,7 +36,11 @@ t.test('the first proposal pins its digest, in the repository of the file', asyn
 
 t.test('nothing is pinned', async (t) => {
   const refuses = (name: string, store: LocalStore, sender = machine, revision = 'r') =>
-    t.rejects(recordFirstImage(store, sender, { ...proposal, revision }), { code: 'JGD_FORBIDDEN' }, name)
+    t.rejects(
+      recordFirstImage(store, sender, { ...proposal, revision }),
+      { code: 'JGD_FORBIDDEN' },
+      name,
+    )
   await refuses('by a machine on which the unit is not placed', storeWith(), '2'.repeat(32))
   await refuses('by a machine that may not run it', storeWith('team/app', { displaced: true }))
   await refuses('by a machine that has another revision', storeWith('team/app', { hash: 'old' }))

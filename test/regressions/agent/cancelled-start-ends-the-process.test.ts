@@ -23,7 +23,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     containers,
     pull: (...all) => containers.pull(...all),
     proposeImage: () => Promise.reject(new Error('no leader')),
-copyImage: async () => false,
+    copyImage: async () => false,
     attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
     fence: {

@@ -63,12 +63,20 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
   }
 }
 
-function isReplacedAsUnhealthy(records: SimulatedCluster['records'], { health }: ContainerFacts, unit: string): boolean {
+function isReplacedAsUnhealthy(
+  records: SimulatedCluster['records'],
+  { health }: ContainerFacts,
+  unit: string,
+): boolean {
   const file = records.units.items.get(units.key(unit))?.value.file ?? ''
   return health?.status === 'unhealthy' && /^RestartUnhealthy=true$/m.test(file)
 }
 
-function isOutsideSubnet(records: SimulatedCluster['records'], machine: SimulatedMachine, address: string): boolean {
+function isOutsideSubnet(
+  records: SimulatedCluster['records'],
+  machine: SimulatedMachine,
+  address: string,
+): boolean {
   const item = records.get(overlaySubnets.key(machine.id))
   const subnet = item && overlaySubnets.read(item)?.value.subnet
   return subnet !== undefined && !isContainerAddress(subnet, address)

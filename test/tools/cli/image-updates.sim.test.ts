@@ -220,7 +220,10 @@ t.test('replicas that start together run one image, whatever their machines have
   await succeeds('compose up --spread')
   const [first] = versions()
   t.same(versions(), [first, first, first])
-  t.same(engines.map(({ starts }) => starts), [1, 1, 1])
+  t.same(
+    engines.map(({ starts }) => starts),
+    [1, 1, 1],
+  )
   for (const machine of cluster.machines.slice(1)) machine.losePower()
   engines[0]!.killContainer(engines[0]!.running[0]!.id)
   await cluster.runFor(3000)

@@ -47,7 +47,8 @@ export class StuckContainers {
     const cause = describeError(error)
     log.warn('cannot remove a container that has ended', { unit, container, cause })
     const message = `the container engine cannot remove the earlier container ${container} of ${unit}; the unit starts in a new container. Cause: ${cause}`
-    if (this.#earlierIds?.has(id) !== true) onEvent({ kind: 'container.stuck', severity: 'warning', message, unit })
+    if (this.#earlierIds?.has(id) !== true)
+      onEvent({ kind: 'container.stuck', severity: 'warning', message, unit })
     void this.#removeLater(unit, id)
   }
 
@@ -55,7 +56,9 @@ export class StuckContainers {
    * Returns `containers` without the stuck ones. A stuck container that turns out to be running stays in the result.
    */
   excludeStuck(containers: readonly ContainerFacts[]): readonly ContainerFacts[] {
-    this.#earlierIds ??= new Set(containers.flatMap(({ id, state }) => (state === 'dead' ? id : [])))
+    this.#earlierIds ??= new Set(
+      containers.flatMap(({ id, state }) => (state === 'dead' ? id : [])),
+    )
     if (this.#ids.size === 0) return containers
     return containers.filter(({ id, state }) => !this.#ids.has(id) || state === 'running')
   }

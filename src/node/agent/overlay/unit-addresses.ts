@@ -52,7 +52,13 @@ export interface UnitAddressesOptions
   extends
     Omit<
       MachineOverlayOptions,
-      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'onReady' | 'restoreExemptions'
+      | 'view'
+      | 'avoid'
+      | 'usedMachines'
+      | 'prepareBridges'
+      | 'onPortsApplied'
+      | 'onReady'
+      | 'restoreExemptions'
     >,
     Pick<LocalProxiesOptions, 'lastContainerList'>,
     Pick<AccessLogRotationOptions, 'accessLogFiles'>,

@@ -553,7 +553,10 @@ export class Starts {
           return await rejectOnAbort(proposeImage(proposal), signal)
         } catch (error) {
           signal.throwIfAborted()
-          report(preparing, `waits until the leader has recorded its image: ${describeError(error)}`)
+          report(
+            preparing,
+            `waits until the leader has recorded its image: ${describeError(error)}`,
+          )
         }
         await sleep(clock, proposeAgainMs, signal)
       }

@@ -523,7 +523,13 @@ const toDiskUse = (disk: DiskSpace): DiskUse => ({
   inodesPercent: inodesPercent(disk),
 })
 
-const toReported = ({ type, reason, message, remedy, isAnswering }: ActiveCondition): ReportedCondition => ({
+const toReported = ({
+  type,
+  reason,
+  message,
+  remedy,
+  isAnswering,
+}: ActiveCondition): ReportedCondition => ({
   type,
   status: !statusWhenHealthy[type],
   reason,

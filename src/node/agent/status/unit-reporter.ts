@@ -166,7 +166,8 @@ export class UnitReporter {
         ? unitState.message
         : this.#lastOutputLines.explain(unit, history, unitState)
     // A run outlasts its agent only if it has a container, or follows or awaits a restart, whose time must stay.
-    const isAdopted = unitState.containerId !== '' || unitState.restarts > 0 || waitsForRestart(unitState)
+    const isAdopted =
+      unitState.containerId !== '' || unitState.restarts > 0 || waitsForRestart(unitState)
     const adopted = isAdopted ? units.previousStates.get(unit) : undefined
     return stateOf(
       unit,

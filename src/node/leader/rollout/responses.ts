@@ -176,6 +176,6 @@ function countInterval(series: Series, answers: ReadonlyMap<string, Counts>): re
   }
   series.counters = counters
   return series.intervals === undefined
-      ? []
-      : [...series.intervals, interval].slice(-doubtMsMax / intervalMs)
+    ? []
+    : [...series.intervals, interval].slice(-doubtMsMax / intervalMs)
 }

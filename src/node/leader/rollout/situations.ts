@@ -42,7 +42,8 @@ export function readSituation(
     rulesOf: (unit, id) =>
       rulesOf(unit, id, files.get(id) ?? model.revisions.get(name, id)?.value.file),
     restartVersionOf: (secret) => model.secrets.get(secret)?.value.restartVersion,
-    responsesOf: (hash, revision) => responses?.intervalsOf(name, revision, `${hash} ${request}`) ?? [],
+    responsesOf: (hash, revision) =>
+      responses?.intervalsOf(name, revision, `${hash} ${request}`) ?? [],
   }
 }
 

@@ -369,7 +369,9 @@ export async function decideNew(
     ? { ...found.value, submittedMs: unit.submittedMs, next: checked.version }
     : { ...withHold(moved), ...(turn && { turn }) }
   const isKept = older.includes(pointer.revision)
-  const revision = isKept ? { compare: [], then: [] } : await keepRevision(context, checked.revision)
+  const revision = isKept
+    ? { compare: [], then: [] }
+    : await keepRevision(context, checked.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
   const { restores, instances } = source
   const entry = { version: checked.version, rules, restores, instances }

@@ -408,7 +408,10 @@ t.test('a unit runs again even if its old container cannot be removed', async (t
     'active/running',
     'the next agent leaves the unit alone too',
   )
-  t.same((await fixture.events()).filter(({ kind }) => kind === 'container.stuck'), events)
+  t.same(
+    (await fixture.events()).filter(({ kind }) => kind === 'container.stuck'),
+    events,
+  )
   fixture.engine.unremovable.delete(old)
   await fixture.until('it is removed', () => fixture.engine.all.length === 1, 700_000)
   t.not(fixture.engine.running[0]?.id, old)

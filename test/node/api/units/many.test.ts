@@ -67,18 +67,21 @@ t.test('one instance among many is refused if its number makes it privileged', a
   t.same(refused, ['web@8.service', 'db@1.service', 'db@2.service', 'db@3.service'])
 })
 
-t.test('another instance does not erase the image that its revision records meanwhile', async (t) => {
-  const node = await makeNode()
-  const { store } = node
-  await change(node, 'submit', instances('web', 1))
-  const read = async () => (await listRecords(store, revisions, 'local'))[0]!.value
-  const pinned = { ...(await read()), image: { name: 'app', digest: `sha256:${'d'.repeat(64)}` } }
-  const { transact } = store
-  store.transact = (transaction) => {
-    store.transact = transact
-    store.put(revisions.put(pinned, pinned.service, pinned.id))
-    return transact(transaction)
-  }
-  await change(node, 'submit', instances('web', 2))
-  t.same(await read(), pinned)
-})
+t.test(
+  'another instance does not erase the image that its revision records meanwhile',
+  async (t) => {
+    const node = await makeNode()
+    const { store } = node
+    await change(node, 'submit', instances('web', 1))
+    const read = async () => (await listRecords(store, revisions, 'local'))[0]!.value
+    const pinned = { ...(await read()), image: { name: 'app', digest: `sha256:${'d'.repeat(64)}` } }
+    const { transact } = store
+    store.transact = (transaction) => {
+      store.transact = transact
+      store.put(revisions.put(pinned, pinned.service, pinned.id))
+      return transact(transaction)
+    }
+    await change(node, 'submit', instances('web', 2))
+    t.same(await read(), pinned)
+  },
+)
