@@ -151,19 +151,12 @@ export class Agent {
     const containers = countEngineCalls(options.containers, options.metrics)
     const processId = toHex(options.entropy.bytes(processIdBytes))
     this.#options = { ...options, containers, processId, signal: this.#stop.signal }
-    const { clock, log, host } = options
+    const { log, host } = options
     this.#hostFacts = once(() => host.facts())
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
     this.#placedUnits = this.#createPlacedUnits()
     this.#resources = this.#createResources()
-    this.#engineWatch = new EngineWatch({
-      containers,
-      clock,
-      log,
-      onChange: (cause) => this.#reconcile(cause),
-      onConnected: (info) => this.#engineConnected(info),
-      onOutOfMemory: (container) => this.#reporter.onOutOfMemory(container),
-    })
+    this.#engineWatch = this.#createEngineWatch()
     this.#foreignContainers = new ForeignContainers(options)
     this.#hostPorts = new HostPorts(options)
     this.#unitSecrets = this.#createUnitSecrets()
@@ -459,6 +452,18 @@ export class Agent {
       }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
+  }
+
+  #createEngineWatch(): EngineWatch {
+    return new EngineWatch({
+      ...this.#options,
+      onChange: (cause) => {
+        this.#machineConditions.onListing()
+        this.#reconcile(cause)
+      },
+      onConnected: (info) => this.#engineConnected(info),
+      onOutOfMemory: (container) => this.#reporter.onOutOfMemory(container),
+    })
   }
 
   #createUnitSecrets(): UnitSecrets {

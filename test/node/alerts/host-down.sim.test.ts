@@ -311,5 +311,8 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   isHanging = true
   await cluster.runFor(25_000)
   t.match(await cli('ps shop'), 'unknown')
-  t.notMatch(await cli('status'), '5xx')
+  t.notMatch(await cli('events'), '5xx')
+  engine.resume()
+  await cluster.runFor(10_000)
+  t.match(await cli('events'), '5xx', 'errors count again when the engine answers')
 })

@@ -143,6 +143,7 @@ export class MachineConditions {
   /** True once the engine has answered, or has been silent for too long. */
   #isEngineStateKnown = false
   #isRestored = false
+  #wasListed = false
   #active: readonly ActiveCondition[] = []
   #reported: readonly ReportedCondition[] | undefined
   #sleeper: Sleeper | undefined
@@ -234,6 +235,13 @@ export class MachineConditions {
   onContainerStartFailed(): void {
     this.#nextTestWriteMs = -Infinity
     this.#nextFirewallCheckMs = -Infinity
+  }
+
+  /** Call this after each listing. The leader must learn that the engine is back before it sees units restart there. */
+  onListing(): void {
+    const isListed = this.#options.isListed()
+    if (isListed && !this.#wasListed && !this.#engine.isReady) this.#sleeper?.wake()
+    this.#wasListed = isListed
   }
 
   /** The next check then also looks for the engine's firewall rules. */
@@ -484,9 +492,12 @@ export class MachineConditions {
       ({ type }) => !previouslyReported.some((each) => each.type === type),
     )
     for (const each of added) log.warn(withRemedy(each), { condition: each.type })
-    if (added.length > 0 || reported.length !== previouslyReported.length) onChange()
+    const isEngineBack = reported.some(isOfAnsweringEngine) && !previouslyReported.some(isOfAnsweringEngine)
+    if (isEngineBack || added.length > 0 || reported.length !== previouslyReported.length) onChange()
   }
 }
+
+const isOfAnsweringEngine = ({ isAnswering }: ReportedCondition): boolean => isAnswering === true
 
 const measuredTypes = [
   'EngineReady',
