@@ -307,9 +307,13 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   const { engine } = cluster.machines.find((each) =>
     each.engine.running.some(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service'),
   )!
+  // Just after a listing, the agent needs longest to notice the hang.
+  const listings = t.capture(engine, 'list', engine.list.bind(engine))
+  await cluster.runUntil(() => listings.calls.length > 0, 20_000)
+  await cluster.runFor(100)
   engine.hang()
   isHanging = true
-  await cluster.runFor(25_000)
+  await cluster.runFor(18_000)
   t.match(await cli('ps shop'), 'unknown')
   t.notMatch(await cli('events'), '5xx')
   engine.resume()
