@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { latencyBoundsMs } from '../../../src/base/network/requests.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
 import { parseBackendName, routerNameOf } from '../../../src/core/proxy/names.ts'
@@ -311,6 +312,8 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   const listings = t.capture(engine, 'list', engine.list.bind(engine))
   await cluster.runUntil(() => listings.calls.length > 0, 20_000)
   await cluster.runFor(100)
+  // As on a machine without a proxy, the leader's question for the counts does not wait for this engine.
+  engine.exec = () => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no proxy'))
   engine.hang()
   isHanging = true
   await cluster.runFor(18_000)
