@@ -13,7 +13,7 @@ import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Images } from '../../../ports/engine/images.ts'
 import { pinnableImageIn } from '../../cluster-state/unit-files.ts'
-import type { ImageProposal } from '../../peer-images/first-images.ts'
+import type { ImageProposal } from './first-images.ts'
 
 /** The answer only chooses between two ways to get an image, so a start does not wait long for it. */
 const resolveMs = 5000

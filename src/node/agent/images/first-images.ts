@@ -3,22 +3,22 @@
  * the tag, the first proposal wins, and all machines get that one as the answer.
  */
 import * as Type from 'typebox'
-import { JangadaError } from '../../base/errors.ts'
-import type { PinnedImage } from '../../base/units/image-digests.ts'
-import { pointerOn, serviceOf } from '../../base/units/services.ts'
-import { registryDigest, text } from '../../core/records/fields.ts'
-import { placements, revisions, units } from '../../core/records/keyspace.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import type { PinnedImage } from '../../../base/units/image-digests.ts'
+import { pointerOn, serviceOf } from '../../../base/units/services.ts'
+import { registryDigest, text } from '../../../core/records/fields.ts'
+import { placements, revisions, units } from '../../../core/records/keyspace.ts'
 import {
   decideAndCommit,
   readLocalRecord,
   readRecord,
   type RecordStore,
   unchanged,
-} from '../cluster-state/record-access.ts'
-import { grantsAccess } from '../cluster-state/startable-units.ts'
-import { pinnableImageIn } from '../cluster-state/unit-files.ts'
-import { keyPartSchema } from '../secrets/calls.ts'
-import { defineCall, type RequestOf } from '../wire/calls.ts'
+} from '../../cluster-state/record-access.ts'
+import { grantsAccess } from '../../cluster-state/startable-units.ts'
+import { pinnableImageIn } from '../../cluster-state/unit-files.ts'
+import { keyPartSchema } from '../../secrets/calls.ts'
+import { defineCall, type RequestOf } from '../../wire/calls.ts'
 
 const imageFields = { digest: registryDigest, id: Type.Optional(text) }
 

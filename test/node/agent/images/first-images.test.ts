@@ -1,9 +1,9 @@
 /** Which proposals of machines may pin the image of a revision. */
 import t from 'tap'
-import { placements, revisions, units } from '../../../src/core/records/keyspace.ts'
-import type { PlacementRecord } from '../../../src/core/records/schemas/unit.ts'
-import { recordFirstImage } from '../../../src/node/peer-images/first-images.ts'
-import { LocalStore } from '../../support/local-store.ts'
+import { placements, revisions, units } from '../../../../src/core/records/keyspace.ts'
+import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
+import { recordFirstImage } from '../../../../src/node/agent/images/first-images.ts'
+import { LocalStore } from '../../../support/local-store.ts'
 
 const digest = `sha256:${'d'.repeat(64)}`
 const machine = '1'.repeat(32)
