@@ -492,8 +492,10 @@ export class MachineConditions {
       ({ type }) => !previouslyReported.some((each) => each.type === type),
     )
     for (const each of added) log.warn(withRemedy(each), { condition: each.type })
-    const isEngineBack = reported.some(isOfAnsweringEngine) && !previouslyReported.some(isOfAnsweringEngine)
-    if (isEngineBack || added.length > 0 || reported.length !== previouslyReported.length) onChange()
+    const isEngineBack =
+      reported.some(isOfAnsweringEngine) && !previouslyReported.some(isOfAnsweringEngine)
+    if (isEngineBack || added.length > 0 || reported.length !== previouslyReported.length)
+      onChange()
   }
 }
 
