@@ -302,6 +302,7 @@ export type ReportedState = Pick<
   | 'generation'
   | 'hash'
   | 'run'
+  | 'sinceMs'
   | 'oldRun'
   | 'launchRevision'
   | 'containerId'
@@ -319,6 +320,7 @@ export interface ReconcileInput {
   /** The boot id of the machine. A container with a different boot id predates the last reboot. */
   readonly bootId: string
   readonly nowMs: number
+  readonly wallMs: number
   readonly desired: readonly DesiredUnit[]
   /** Undefined when the engine does not answer: then the agent does not know which containers run. */
   readonly containers: readonly ContainerFacts[] | undefined
@@ -329,9 +331,10 @@ export interface ReconcileInput {
   readonly reported?: ReadonlyMap<UnitName, ReportedState>
   readonly work: ReadonlyMap<UnitName, Work>
   /**
-   * Containers that the fencer has stopped or is about to stop. Their exits do not count as results of a run.
+   * Containers that the fencer has stopped or is about to stop, and those with an address of an earlier subnet. They are
+   * replaced, and their exits do not count as results of a run.
    */
-  readonly fenced?: ReadonlySet<string>
+  readonly interrupted?: ReadonlySet<string>
 }
 
 export interface ReconcileResult {

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { latencyBoundsMs } from '../../../src/base/network/requests.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
 import { parseBackendName, routerNameOf } from '../../../src/core/proxy/names.ts'
@@ -307,12 +308,18 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   const { engine } = cluster.machines.find((each) =>
     each.engine.running.some(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service'),
   )!
+  // Just after a listing, the agent needs longest to notice the hang.
+  const listings = t.capture(engine, 'list', engine.list.bind(engine))
+  await cluster.runUntil(() => listings.calls.length > 0, 20_000)
+  await cluster.runFor(100)
+  // As on a machine without a proxy, the leader's question for the counts does not wait for this engine.
+  engine.exec = () => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no proxy'))
   engine.hang()
-  for (let second = 0; second < 90 && !isHanging; second += 1) {
-    await cluster.runFor(1000)
-    isHanging = (await cli('ps shop')).includes('unknown')
-  }
-  t.ok(isHanging)
-  await cluster.runFor(8000)
-  t.notMatch(await cli('status'), '5xx')
+  isHanging = true
+  await cluster.runFor(18_000)
+  t.match(await cli('ps shop'), 'unknown')
+  t.notMatch(await cli('events'), '5xx')
+  engine.resume()
+  await cluster.runFor(10_000)
+  t.match(await cli('events'), '5xx', 'errors count again when the engine answers')
 })
