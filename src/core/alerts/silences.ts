@@ -65,8 +65,8 @@ export function countDown(input: CountdownInput): Countdown {
 }
 
 /**
- * The silence begins with the drain, and begins again when the machine is switched off, which may be much later.
- * Returns `stored` itself if nothing has changed.
+ * The silence begins with the drain, and begins again when the machine is first switched off, which may be much later.
+ * Further losses do not prolong it. Returns `stored` itself if nothing has changed.
  */
 function silenceOfDrain(
   { id, name, status, drain }: MachineRecord,
@@ -74,11 +74,9 @@ function silenceOfDrain(
   wallMs: number,
 ): SilenceRecord | undefined {
   if (drain === undefined || status === 'left') return undefined
-  const state = { sinceMs: drain.sinceMs, isLost: status === 'lost' }
-  if (stored?.drain?.sinceMs === state.sinceMs) {
-    if (stored.drain.isLost === state.isLost) return stored
-    if (!state.isLost) return { ...stored, drain: state }
-  }
+  const state = { sinceMs: drain.sinceMs, wasLost: status === 'lost' }
+  if (stored?.drain?.sinceMs === state.sinceMs && (stored.drain.wasLost || !state.wasLost))
+    return stored
   const reason = `${name} is drained${drain.byUpgrade ? ' for a reboot' : ''}`
   const leftMs = drain.byUpgrade ? upgradeSilenceMs : drainSilenceMs
   return { v: 1, id, machine: { id, name }, reason, createdMs: wallMs, leftMs, drain: state }

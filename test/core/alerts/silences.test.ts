@@ -75,9 +75,11 @@ t.test('a drain silences its machine for an hour, and again when it is switched 
   leader.writes = 0
   t.same([leader.run(10, { status: 'lost', drain }), leader.writes], [0, 0], 'it stays expired')
   t.equal(leader.run(10, { status: 'ready', drain }), 0)
-  t.equal(leader.run(10, { status: 'lost', drain }), 10)
+  t.equal(leader.run(10, { status: 'lost', drain }), 0, 'a second loss is not silenced')
+  const next = { status: 'lost', drain: { sinceMs: 3 } } as const
+  t.equal(leader.run(10, next), 10)
   leader.stored.set('m', { ...leader.stored.get('m')!, leftMs: 0 })
-  t.equal(leader.run(10, { status: 'lost', drain }), 0, 'a client can end it')
+  t.equal(leader.run(10, next), 0, 'a client can end it')
   t.equal(leader.run(90, { status: 'lost', drain: { sinceMs: 2, byUpgrade: true } }), 15)
   t.same([leader.run(1, { status: 'lost' }), leader.stored.size], [0, 0])
 })

@@ -49,10 +49,10 @@ export const silenceSchema = Type.Object({
   /** The leader counts this time down, and then deletes the record. A client ends a silence by writing 0. */
   leftMs: count,
   /**
-   * Only for the silence of a drain, which has its machine's id: the drain's start, and whether the machine was lost.
+   * Only for the silence of a drain, which has its machine's id: the drain's start, and whether the machine was lost since.
    * The record stays until the drain ends, so that an expired silence does not begin again.
    */
-  drain: Type.Optional(Type.Object({ sinceMs: timeMs, isLost: Type.Boolean() })),
+  drain: Type.Optional(Type.Object({ sinceMs: timeMs, wasLost: Type.Boolean() })),
 })
 export type SilenceRecord = Type.Static<typeof silenceSchema>
 
