@@ -20,6 +20,8 @@ const incidentSchema = Type.Object({
   /** A random id. The ids of the firing and resolved notifications derive from it, so a restart keeps them. */
   id: text,
   alert: alertSchema,
+  /** When the voter lost contact. Absent once an event has recorded the return. */
+  cutOffMs: Type.Optional(timeMs),
   /** Absent while the alert fires. */
   resolvedMs: Type.Optional(timeMs),
   /** The names of the receivers that still need the alert (`firing`) or its resolution (`resolved`). */

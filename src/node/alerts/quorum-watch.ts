@@ -9,12 +9,12 @@ import { describeError } from '../../base/errors.ts'
 import { quorumLost, quorumLostOn } from '../../core/alerts/cluster-rules.ts'
 import { alertOf, keepFiringMs } from '../../core/alerts/evaluate.ts'
 import { retryPauseMs } from '../../core/alerts/retry.ts'
-import type { AlertRecord, NotificationRecord } from '../../core/records/schemas/alert.ts'
+import type { NotificationRecord } from '../../core/records/schemas/alert.ts'
 import { receivers } from '../../core/records/keyspace.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { SendResult } from '../../ports/network/notifier.ts'
-import { reportAction } from '../cluster-state/events.ts'
+import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -72,17 +72,18 @@ async function beginIncident(watch: Watch): Promise<Incident> {
   const alert = alertOf(quorumLost, quorumLostOn(watch.machine()), sinceMs)
   log.error(alert.description)
   const waiting = { firing: names, resolved: names }
-  const incident = { v: 1, clusterId, id: toHex(entropy.bytes(16)), alert, waiting } as const
+  const id = toHex(entropy.bytes(16))
+  const incident = { v: 1, clusterId, id, alert, cutOffMs: sinceMs, waiting } as const
   await file.write(incident)
   return incident
 }
 
 /** Sends the alert until the quorum is back, and then marks the incident as resolved. */
 async function fireUntilResolved(watch: Watch, incident: Incident): Promise<void> {
-  await deliverUntil(watch, incident, 'firing', waitUntil(watch, hasQuorum, keepFiringMs))
+  const steady = waitUntil(watch, () => followContact(watch, incident), keepFiringMs)
+  await deliverUntil(watch, incident, 'firing', steady)
   if (watch.signal.aborted) return
   incident.resolvedMs = watch.clock.wallMs()
-  await writeEvent(watch, incident.alert)
   await watch.file.write(incident)
 }
 
@@ -107,23 +108,35 @@ async function isCutOffVoter({ memberStore }: QuorumWatchOptions): Promise<boole
   return view?.memberId !== undefined && view.voters.includes(view.memberId) && !view.hasQuorum
 }
 
-const hasQuorum = async ({ store }: QuorumWatchOptions): Promise<boolean> =>
-  (await store.view().catch(() => undefined))?.hasQuorum === true
+/** Resolves with whether this node has a quorum, and records each return at once. Never rejects. */
+async function followContact(watch: Watch, incident: Incident): Promise<boolean> {
+  const view = await watch.store.view().catch(() => undefined)
+  if (view?.hasQuorum !== true) {
+    if (await isCutOffVoter(watch)) incident.cutOffMs ??= watch.clock.wallMs()
+    return false
+  }
+  if (incident.cutOffMs === undefined) return true
+  try {
+    await writeEvent(watch, incident, incident.cutOffMs)
+    delete incident.cutOffMs
+    await watch.file.write(incident)
+  } catch (error) {
+    watch.log.warn('cannot record the return of the quorum', { cause: describeError(error) })
+  }
+  return true
+}
 
 /** The event is the only record of the incident in the store, because no leader has seen the incident. */
-function writeEvent(
-  options: QuorumWatchOptions,
-  { machine, machineName, sinceMs }: AlertRecord,
-): Promise<void> {
-  const message = `${machineName} has contact with a quorum again; it lost contact at ${new Date(sinceMs).toISOString()}`
-  const author = { kind: 'node', name: machineName } as const
-  return reportAction(options, {
+async function writeEvent(watch: Watch, { alert }: Incident, cutOffMs: number): Promise<void> {
+  const { machine, machineName } = alert
+  const event = putEvent(watch, {
     kind: 'quorum.regained',
     severity: 'warning',
-    message,
+    message: `${machineName} has contact with a quorum again; it lost contact at ${new Date(cutOffMs).toISOString()}`,
     machine,
-    author,
+    author: { kind: 'node', name: machineName },
   })
+  await watch.store.transact({ compare: [], then: [event], otherwise: [] })
 }
 
 /** Sends one notification to the receivers that still need it. Resolves once `end` and all attempts have finished. */

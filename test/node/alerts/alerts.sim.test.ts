@@ -390,7 +390,9 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   const problem = `JangadaQuorumLost: ${survivor!.name} has no contact with a quorum`
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`])
   for (const machine of others) machine.restorePower()
-  await cluster.runFor(90_000)
+  await cluster.runFor(20_000)
+  t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1, 'before the resolution')
+  await cluster.runFor(70_000)
   t.same(acceptedBy(cluster, 'ops'), [`firing ${problem}`, `resolved ${problem}`])
   t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
 })
