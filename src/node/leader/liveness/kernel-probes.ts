@@ -112,11 +112,12 @@ export class KernelProbes {
    * Records how long a machine was silent, once its heartbeats have resumed without a reboot. If the probe
    * got no response, the whole machine was paused or partitioned. Otherwise only its agent was slow. A registration
    * does not end the silence: it can come before the first heartbeat, which tells whether the machine has rebooted.
+   * Nor does a stop notice: when a rebooted kernel resets an old connection, the voter sends one with the old boot id.
    */
   #recordSilence(machine: MachineId, { beganMs, responded, lastHeartbeatMs, bootId }: Probe): void {
     const { context, leaderTerm, bootIdentities } = this.#options
     const latest = bootIdentities.get(machine)
-    const backAtMs = latest?.receivedMs ?? -Infinity
+    const backAtMs = latest === undefined || latest.announcedStop ? -Infinity : latest.receivedMs
     const isTooOld = context.clock.monotonicMs() - beganMs > pauseMsMax
     if (backAtMs > beganMs || isTooOld) this.#probes.delete(machine)
     if (backAtMs <= beganMs) return
