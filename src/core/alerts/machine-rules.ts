@@ -19,7 +19,8 @@ export const machineLost: AlertRule = {
       const status = statusOf(machine)
       if (status === 'left' || status === 'off') return undefined
       if (isFlapping(machine, wallMs)) return flappingOf(machine)
-      return status === 'lost' ? lossOf(machine) : undefined
+      if (status !== 'lost') return undefined
+      return machine.hasShutDown ? shutdownOf(machine) : lossOf(machine)
     }),
 }
 
@@ -30,6 +31,15 @@ const flappingOf = (machine: MachineRecord): Problem => ({
   description:
     `${machine.name} (${machine.address}) counts as steady after ${steadyAfterMs / 60_000} minutes without a loss. ` +
     'Next: check its cable, its switch port, its power and its load',
+})
+
+const shutdownOf = (machine: MachineRecord): Problem => ({
+  subject: machine.id,
+  machine,
+  summary: `${machine.name} has shut down, and is not back`,
+  description:
+    `${machine.name} (${machine.address}) was shut down or rebooted in order. Next: switch it on. ` +
+    `Before planned work, run: jangada machine drain ${shellSafeMachineName(machine)}`,
 })
 
 const lossOf = (machine: MachineRecord): Problem => ({

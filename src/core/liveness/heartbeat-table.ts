@@ -24,6 +24,8 @@ export interface HeartbeatStatus {
   readonly position: HeartbeatPosition
   /** The end of a planned silence, on this voter's monotonic clock; 0 when there is none. */
   readonly silentUntilMs: number
+  /** The agent has announced that its machine shuts down. */
+  readonly shutsDown?: true
 }
 
 /** An entry as one voter sends it to another. It holds ages, because monotonic clocks have no common zero. */
@@ -32,7 +34,7 @@ export interface HeartbeatAge {
   /** The time since the machine's last heartbeat or registration. */
   readonly ageMs: number
   /** The machine's last heartbeat and its age. Absent when the voter has heard from it only in other ways. */
-  readonly last?: HeartbeatPosition & { readonly ageMs: number }
+  readonly last?: HeartbeatPosition & { readonly ageMs: number; readonly shutsDown?: true }
   /** The remaining time of a planned silence. */
   readonly silentForMs?: number
 }
@@ -80,6 +82,10 @@ export class HeartbeatTable {
     return this.#entries.get(machine)?.status?.silentUntilMs ?? 0
   }
 
+  hasAnnouncedShutdown(machine: MachineId): boolean {
+    return this.#entries.get(machine)?.status?.shutsDown === true
+  }
+
   /** The entries of the last `windowMs`. Older entries have no effect, so they are left out. */
   ages(nowMs: number, windowMs: number): HeartbeatAge[] {
     const ages: HeartbeatAge[] = []
@@ -89,7 +95,8 @@ export class HeartbeatTable {
       const age = { machine, ageMs: nowMs - atMs }
       if (status === undefined) ages.push(age)
       else {
-        const last = { ...status.position, ageMs: nowMs - status.receivedAtMs }
+        const { position, receivedAtMs, shutsDown } = status
+        const last = { ...position, ageMs: nowMs - receivedAtMs, ...(shutsDown && { shutsDown }) }
         ages.push({ ...age, last, silentForMs: Math.max(0, status.silentUntilMs - nowMs) })
       }
     }
@@ -105,9 +112,13 @@ export class HeartbeatTable {
       if (ageMs < 0) continue
       this.record(machine, nowMs - ageMs)
       if (last === undefined) continue
-      const { run, sequence } = last
+      const { run, sequence, shutsDown } = last
       const silentUntilMs = silentForMs > 0 ? nowMs + silentForMs : 0
-      this.record(machine, nowMs - last.ageMs, { position: { run, sequence }, silentUntilMs })
+      this.record(machine, nowMs - last.ageMs, {
+        position: { run, sequence },
+        silentUntilMs,
+        ...(shutsDown && { shutsDown }),
+      })
     }
   }
 }

@@ -303,6 +303,7 @@ function mayRegister(
     after.id === machine &&
     after.status === 'ready' &&
     after.silent === undefined &&
+    after.hasShutDown === undefined &&
     after.wakeFailed === undefined &&
     after.seenOff === undefined &&
     after.keyHash === admission?.keyHash &&

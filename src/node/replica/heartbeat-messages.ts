@@ -68,11 +68,12 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
 
 /** The position of a heartbeat and the silence that it announces. `receivedMs` is on the receiver's clock. */
 export const heartbeatStatus = (
-  { position, silentForMs }: Heartbeat,
+  { position, silentForMs, agentStops }: Heartbeat,
   receivedMs: number,
 ): HeartbeatStatus => ({
   position,
   silentUntilMs: silentForMs > 0 ? receivedMs + silentForMs : 0,
+  ...(agentStops && silentForMs === 0 && { shutsDown: true }),
 })
 
 /** Converts a heartbeat to the input of `BootIdentities`. */
@@ -108,7 +109,13 @@ const tableSchema = Type.Object({
       /** The remaining duration of a planned silence. This field and `last` are absent if no heartbeat has arrived. */
       silentForMs: Type.Optional(Type.Number({ minimum: 0, maximum: silentForMsMax })),
       /** The machine's last heartbeat, and the time since the voter received it. */
-      last: Type.Optional(Type.Object({ ...positionFields, ageMs: Type.Number({ minimum: 0 }) })),
+      last: Type.Optional(
+        Type.Object({
+          ...positionFields,
+          ageMs: Type.Number({ minimum: 0 }),
+          shutsDown: Type.Optional(Type.Literal(true)),
+        }),
+      ),
     }),
     { maxItems: trackedMachinesMax },
   ),

@@ -138,6 +138,7 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
     'switched off, to silence the alert': { power: { state: 'off', cause: 'idle', sinceMs: 1 } },
     'exempt from the rate limit for replacements': { wakeFailed: true },
     'with losses of its own choice': { losses: { count: 0, lastMs: 0, earlierMs: 0 } },
+    'shut down while it is ready': { hasShutDown: true },
     'seen off, so that its fenced units run twice': { seenOff: true },
     'marked as left': { status: 'left' },
     'with an invented condition': {

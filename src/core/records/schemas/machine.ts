@@ -205,6 +205,8 @@ export const machineSchema = Type.Object({
   ),
   /** Present while the machine is being switched off, is off, or is being woken. */
   power: Type.Optional(powerSchema),
+  /** The machine is lost after it announced a shutdown. That is no proof that it is off. Its next registration removes the field. */
+  hasShutDown: Type.Optional(Type.Literal(true)),
   /** The machine is lost because it did not wake. Its next registration removes the field. */
   wakeFailed: Type.Optional(Type.Literal(true)),
   /**

@@ -31,6 +31,7 @@ export type MachineFacts = Omit<
   | 'overrides'
   | 'drain'
   | 'power'
+  | 'hasShutDown'
   | 'wakeFailed'
   | 'seenOff'
   | 'losses'

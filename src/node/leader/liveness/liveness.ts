@@ -430,7 +430,8 @@ export class LivenessController {
     const stored = this.#machines.get(id)
     if (stored === undefined || this.#declaringLost.has(id)) return
     const lastHeartbeatMs = table.lastHeartbeatMs(id)
-    const sinceMs = silenceStartMs(this.#livenessOf(id), leaderTerm.electedMs, lostMs)
+    const liveness = this.#livenessOf(id)
+    const sinceMs = silenceStartMs(liveness, leaderTerm.electedMs, lostMs)
     const silentMs = Math.round(nowMs - sinceMs)
     this.#declaringLost.add(id)
     try {
@@ -439,9 +440,10 @@ export class LivenessController {
       // stage of a power-off, report it as lost.
       const isOff = power?.state === 'off'
       const record = afterLoss(isOff ? stored.value : machine, context.clock.wallMs())
+      if (!isOff && table.hasAnnouncedShutdown(id)) record.hasShutDown = true
       const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
       const isRebooting = plannedAbsence(machine, this.#maintenance()) === 'rebooting'
-      const loss = isRebooting ? rebootEvent(machine) : lostEvent(machine, silentMs, isReachable)
+      const loss = isRebooting ? rebootEvent(machine) : lostEvent(record, silentMs, isReachable)
       const event = isOff ? offEvent(machine) : loss
       const isCancelled = power?.state === 'draining' && power.cause === 'operator'
       const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
@@ -457,7 +459,9 @@ export class LivenessController {
       })
       // Another write changed the record first: the machine has just registered, or was removed.
       if (!written.succeeded) return
-      if (!isOff) context.log.warn('machine lost', { machine: id, silentMs })
+      const { pauseMs, agentSilenceMs } = liveness
+      const fields = { machine: id, silentMs, isReachable, pauseMs, agentSilenceMs }
+      if (!isOff) context.log.warn('machine lost', fields)
       // Wait until the view shows the change. Until then, heartbeats would still be acknowledged.
       while ((this.#machines.revision ?? 0) < written.revision && !leaderTerm.signal.aborted) {
         await sleep(context.clock, 1, leaderTerm.signal)
@@ -501,10 +505,14 @@ function flappingEvents(before: MachineRecord, after: MachineRecord): NewEvent[]
 
 /** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */
 function lostEvent(
-  { id, name }: MachineRecord,
+  { id, name, hasShutDown, drain }: MachineRecord,
   silentMs: number,
   isReachable: boolean | undefined,
 ): NewEvent {
+  if (hasShutDown) {
+    const severity = drain === undefined ? 'warning' : 'info'
+    return { kind: 'machine.lost', severity, message: `${name} (${id}) has shut down` }
+  }
   const probeText = isReachable ? agentHangsText : ', and its operating system does not answer'
   const message = `${name} (${id}) is lost: no heartbeat for ${silentMs} ms`
   return {

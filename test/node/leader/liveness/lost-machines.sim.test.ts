@@ -4,6 +4,7 @@
  */
 import t from 'tap'
 import { upgrades } from '../../../../src/core/records/keyspace.ts'
+import { readEvents } from '../../../../src/node/cluster-state/events.ts'
 import { trialMs } from '../../../../src/node/upgrade/trial.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { startCluster, eventMessages, write } from '../../../sim/helpers/cluster-helpers.ts'
@@ -164,4 +165,44 @@ t.test('a node that exits in its turn of an upgrade gets the time of its trial',
   t.equal(await lostEvents(), '')
   await cluster.runFor(20_000)
   t.match(await lostEvents(), target.name)
+})
+
+t.test('a reboot that resets an old connection does not delay the next loss', async (t) => {
+  const { cluster, target } = await startSettledCluster()
+  for (let cut = 1; cut <= 3; cut += 1) {
+    // The answer to a heartbeat is under way, so the voter's kernel repeats it until the machine is back.
+    const { table } = cluster.leader!.machine.process!.core!.relay
+    const beforeMs = table.lastHeartbeatMs(target.id)
+    await cluster.runUntil(() => table.lastHeartbeatMs(target.id) !== beforeMs, 1000)
+    target.losePower()
+    await cluster.runFor(2000)
+    t.equal((await eventMessages(cluster, 'machine.lost')).length, cut)
+    target.restorePower()
+    // The kernel is up before the node.
+    target.crash()
+    await cluster.runFor(6000)
+    target.startIfStopped()
+    await cluster.runFor(5000)
+  }
+})
+
+t.test('a shutdown raises no alarm, even of the leader, but a later power cut does', async (t) => {
+  const { cluster } = await startSettledCluster()
+  const { machine } = cluster.leader!
+  const hasShutDown = () =>
+    cluster.records.machines.values.find(({ id }) => id === machine.id)?.hasShutDown
+  await cluster.time.runUntilSettled(machine.process!.stop({ isShuttingDown: true }), 5000)
+  machine.losePower()
+  await cluster.runFor(5000)
+  t.ok(hasShutDown())
+  machine.restorePower()
+  await cluster.runFor(5000)
+  machine.losePower()
+  await cluster.runFor(5000)
+  t.notOk(hasShutDown())
+  const { events } = await readEvents(cluster.leader!.store, 1000)
+  t.same(
+    events.filter(({ kind }) => kind === 'machine.lost').map(({ severity }) => severity),
+    ['warning', 'alarm'],
+  )
 })
