@@ -1,8 +1,12 @@
 /** How much of its resources a machine uses. */
 
 export interface KernelResource {
-  /** `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process. */
-  readonly kind: 'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds'
+  /**
+   * `tcp-memory`: the memory of all TCP sockets, in pages. `process-fds`: the file descriptors of this process.
+   * `run-directory`: the blocks or the inodes of the tmpfs at `/run`, whichever are scarcer.
+   */
+  readonly kind:
+    'processes' | 'open-files' | 'conntrack' | 'tcp-memory' | 'process-fds' | 'run-directory'
   readonly used: number
   /** Above 0. */
   readonly max: number

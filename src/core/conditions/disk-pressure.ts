@@ -35,11 +35,17 @@ export interface DiskState {
   readonly conditions: readonly ActiveCondition[]
 }
 
-export const initialDiskState = (known: readonly ActiveCondition[]): DiskState => ({
-  bytes: levelOf(findCondition(known, 'DiskPressure')),
-  inodes: levelOf(findCondition(known, 'InodePressure')),
-  conditions: known.filter(({ type }) => type === 'DiskPressure' || type === 'InodePressure'),
-})
+export function initialDiskState(known: readonly ActiveCondition[]): DiskState {
+  // `kernel-resources.ts` has another reason for `DiskPressure`.
+  const conditions = known.filter(
+    ({ reason }) => reason === 'DiskFull' || reason === 'InodesUsedUp',
+  )
+  return {
+    bytes: levelOf(findCondition(conditions, 'DiskPressure')),
+    inodes: levelOf(findCondition(conditions, 'InodePressure')),
+    conditions,
+  }
+}
 
 /** `name`: the machine's name in the message. */
 export function updateDiskPressure(

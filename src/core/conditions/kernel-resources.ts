@@ -1,7 +1,7 @@
 /**
  * `PIDPressure`, `OpenFilesPressure`, `ConntrackPressure`, `SocketPressure` and `FileDescriptorPressure`: a kernel
  * resource is nearly exhausted. When it runs out, programs cannot start a process, open a file or connect, even if
- * processor, memory and disk are free.
+ * processor, memory and disk are free. A full `/run` is such a resource too, and is reported as `DiskPressure`.
  */
 import type { KernelResource } from '../../base/machines/usage.ts'
 import {
@@ -31,7 +31,9 @@ export const initialKernelResourcesState = (
   known: readonly ActiveCondition[],
 ): KernelResourcesState => ({
   levels: new Map(),
-  conditions: Object.values(conditionTexts).flatMap(({ type }) => findCondition(known, type) ?? []),
+  conditions: Object.values(conditionTexts).flatMap(({ reason }) =>
+    known.filter((each) => each.reason === reason),
+  ),
 })
 
 const conditionTexts = {
@@ -77,6 +79,14 @@ const conditionTexts = {
       message: `Jangada on ${name} has ${used} open files and sockets, and its limit is ${max}. At the limit it accepts no connections`,
       remedy:
         'run "ss -tp | grep jangada" on that machine to find its clients, or raise LimitNOFILE= of jangada.service',
+    }),
+  },
+  'run-directory': {
+    type: 'DiskPressure',
+    reason: 'RunDirectoryFull',
+    text: ({ used, max }: KernelResource, name: string) => ({
+      message: `${Math.floor((100 * used) / max)} % of /run on ${name} is in use. When it is full, no container can start`,
+      remedy: 'run "du -xsh /run/*" and "df -i /run" on that machine, and delete files',
     }),
   },
 } as const

@@ -111,8 +111,21 @@ export async function readKernelResources(root: string): Promise<readonly Kernel
     { kind: 'conntrack', used: connections, max: connectionsMax },
     { kind: 'tcp-memory', used: socketPages, max: socketPagesMax },
     { kind: 'process-fds', used: await countDescriptors(root), max: descriptorsMax },
+    { kind: 'run-directory', ...(await readTmpfsUse(path.join(root, 'run'))) },
   ]
   return resources.filter(({ max }) => max > 0 && max !== Infinity)
+}
+
+/** TMPFS_MAGIC in statfs(2). */
+const tmpfsType = 0x01_02_19_94
+
+/** `max` is 0 unless the directory is on a tmpfs with a limit. */
+async function readTmpfsUse(directory: string): Promise<Omit<KernelResource, 'kind'>> {
+  const found = await statfs(directory).catch(() => undefined)
+  if (found?.type !== tmpfsType) return { used: 0, max: 0 }
+  const blocks = { used: found.blocks - found.bavail, max: found.blocks }
+  const inodes = { used: found.files - found.ffree, max: found.files }
+  return inodes.used * blocks.max > blocks.used * inodes.max ? inodes : blocks
 }
 
 const countDescriptors = async (root: string): Promise<number> =>

@@ -1,6 +1,10 @@
 import t from 'tap'
 import { updateDiskPressure, initialDiskState } from '../../../src/core/conditions/disk-pressure.ts'
 import {
+  initialKernelResourcesState,
+  updateKernelResources,
+} from '../../../src/core/conditions/kernel-resources.ts'
+import {
   updateMemoryPressure,
   memoryThreshold,
   initialMemoryState,
@@ -59,3 +63,15 @@ t.test(
     t.equal(update(40, 60, 500_000 + stallThreshold.beginsAfterMs), 'MemoryStalls')
   },
 )
+
+t.test('a full /run is disk pressure, and a restart tells it from a full disk', async (t) => {
+  const full = [{ kind: 'run-directory', used: 100, max: 100 }] as const
+  let run = initialKernelResourcesState([])
+  for (const nowMs of [0, 10_000]) run = updateKernelResources(run, full, nowMs, 'n1')
+  t.match(run.conditions, [{ type: 'DiskPressure' }])
+  const use = { path: '/', bytesPercent: 99, inodesPercent: 0 }
+  const disk = updateDiskPressure(initialDiskState([]), use, 0, 'n1')
+  const known = [...disk.conditions, ...run.conditions]
+  t.same(initialKernelResourcesState(known).conditions, run.conditions)
+  t.same(initialDiskState(known).conditions, disk.conditions)
+})

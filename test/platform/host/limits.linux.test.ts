@@ -124,3 +124,12 @@ t.test('a path is missing only if the kernel says so, and is not durable in memo
   t.equal(await readPathState('/dev/shm'), undefined)
   t.equal(await readPathState('/proc'), 'durable', 'any other file system counts')
 })
+
+t.test('/run is a kernel resource only if it is a tmpfs', async (t) => {
+  const root = t.testdir({
+    tmpfs: { run: t.fixture('symlink', '/dev/shm') },
+    other: { run: t.fixture('symlink', '/proc') },
+  })
+  t.match(await readKernelResources(path.join(root, 'tmpfs')), [{ kind: 'run-directory' }])
+  t.same(await readKernelResources(path.join(root, 'other')), [])
+})
