@@ -247,6 +247,7 @@ export class SimulatedCluster {
     return (
       config?.voters.length === Math.min(this.voterTarget, largestOdd(mayVote)) &&
       config.voters.every((id) => this.#hasFinalVoters(id, config.voters.length)) &&
+      this.leader?.machine.process?.core?.leaderControllers?.quorum()?.isJoint === false &&
       ready.length === this.shape.machines
     )
   }

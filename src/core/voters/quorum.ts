@@ -35,7 +35,9 @@ export function describeQuorum(
 ): Quorum {
   const majority = voters.length === 0 ? 0 : majorityOf(voters.length)
   const answering = voters.filter(({ isReachable }) => isReachable).length
-  const failureTolerance = voters.length === 0 ? 0 : answering - majority
+  const spare = answering - majority
+  // During a change, an election may need the previous voters too, and there may have been only one.
+  const failureTolerance = isJoint ? Math.min(0, spare) : spare
   const problems = [...voters, ...standbys].flatMap(describeProblem)
   const summary = [
     `${describeVoters(voters.length, answering)}, ${describeTolerance(failureTolerance)}`,

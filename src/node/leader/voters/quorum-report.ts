@@ -26,6 +26,7 @@ export const quorumReportSchema = Type.Object({
   /** The leader's member id. */
   leader: count,
   term: count,
+  /** An election may still need a majority of the previous voters. */
   isJoint: Type.Boolean(),
   members: Type.Array(memberReportSchema, { maxItems: 64 }),
   /** The membership change that the leader cannot make yet, and why. Empty if no change is needed. */

@@ -10,7 +10,7 @@ import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { VotersStep } from '../../../core/voters/view.ts'
 import type { MemberStep } from '../../../core/raft/types.ts'
-import { sleep } from '../../../ports/clock.ts'
+import { pollUntil, sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
@@ -32,7 +32,7 @@ const responseValidMs = 7500
  * later.
  */
 const transferWaitMs = 400
-const transferPollMs = 10
+const pollMs = 10
 
 export interface VotersOptions extends ReachabilityOptions {
   /** The highest feature level of this machine's own binary. */
@@ -66,6 +66,7 @@ export class VotersSteps {
   readonly #options: VotersOptions
   readonly #machines: RecordView<MachineRecord, [string]>
   readonly #members: RecordView<MemberRecord, [string]>
+  #isChangingVoters = false
 
   constructor(
     options: VotersOptions,
@@ -144,6 +145,11 @@ export class VotersSteps {
     return preparation
   }
 
+  /** Stays true after this member has applied a change, until the others could elect a leader with it. */
+  get isChangingVoters(): boolean {
+    return this.#isChangingVoters
+  }
+
   async change({ add, demote, remove, why }: Step<'change'>): Promise<void> {
     const { context, sealKeysForNewVoter, leaderTerm } = this.#options
     for (const id of add) {
@@ -158,12 +164,24 @@ export class VotersSteps {
     // Unlike a transaction, a membership change carries no term. If this machine was re-elected, it must not make a
     // change that it decided on in its previous term.
     assertStillLeading(leaderTerm)
-    const isSimple = steps.length === 1
-    await context.store.member.changeMembers(
-      isSimple ? { kind: 'simple', steps } : { kind: 'enterJoint', steps, autoLeave: true },
-    )
-    context.log.info('changing the voters', { add, demote, remove, why })
-    await this.writeEvent('voters.changed', why, [...add, ...demote, ...remove][0])
+    const { member } = context.store
+    const { voters } = member.status().config
+    this.#isChangingVoters = add.length > 0 || steps.some(({ id }) => voters.includes(id))
+    try {
+      const isSimple = steps.length === 1
+      await member.changeMembers(
+        isSimple ? { kind: 'simple', steps } : { kind: 'enterJoint', steps, autoLeave: true },
+      )
+      context.log.info('changing the voters', { add, demote, remove, why })
+      const hasLeftJoint = (): boolean => member.status().config.outgoing.length === 0
+      const wait = { clock: context.clock, signal: leaderTerm.signal }
+      await pollUntil(wait, hasLeftJoint, { everyMs: pollMs })
+      // A member stores the leader's commit index with each entry. So once the event is committed, a majority knows
+      // that the change is committed.
+      await this.writeEvent('voters.changed', why, [...add, ...demote, ...remove][0])
+    } finally {
+      this.#isChangingVoters = false
+    }
   }
 
   /** Resolves when another member leads, or when the time for the transfer is over. */
@@ -175,7 +193,7 @@ export class VotersSteps {
     member.transferTo(to)
     const untilMs = context.clock.monotonicMs() + transferWaitMs
     while (!leaderTerm.signal.aborted && context.clock.monotonicMs() < untilMs) {
-      await sleep(context.clock, transferPollMs, leaderTerm.signal)
+      await sleep(context.clock, pollMs, leaderTerm.signal)
     }
   }
 

@@ -140,7 +140,8 @@ export class VotersController {
   }
 
   quorum(): QuorumReport {
-    return this.#memberProgress.report(this.#obstacle.why)
+    const report = this.#memberProgress.report(this.#obstacle.why)
+    return { ...report, isJoint: report.isJoint || this.#steps.isChangingVoters }
   }
 
   async #check(): Promise<void> {
