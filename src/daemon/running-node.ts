@@ -129,7 +129,9 @@ export class RunningNode {
   readonly #stopRequest = new AbortController()
   /** Ends the work of the ports, and the daemon's own. */
   readonly #stopController = new AbortController()
-  readonly #clock = systemClock()
+  /** Aborts at the end of `stop`. */
+  readonly #lifetime = new AbortController()
+  readonly #clock = systemClock(this.#lifetime.signal)
   readonly #crypto = nodeCrypto()
   readonly #entropy = kernelEntropy()
   readonly #host = systemHost({ beforeExit: () => this.#flush() })
@@ -507,6 +509,7 @@ export class RunningNode {
     this.#shutdownStep = 'closing the audit log'
     await this.#node?.audit.close()
     this.#metrics?.close()
+    this.#lifetime.abort()
   }
 
   #ownFacts(keyHash: string): OwnFacts {

@@ -19,13 +19,18 @@ const minDelayForMarginMs = 20
 
 /**
  * `monotonicMs` is CLOCK_MONOTONIC since the process started, and stands still while the machine is suspended. A timer
- * keeps the process alive until it fires or is cancelled.
+ * keeps the process alive until it fires or is cancelled. With `lifetime`, the process instead stays alive until that
+ * aborts, so a timer that nobody has cancelled cannot delay the exit.
  */
-export function systemClock(): Clock {
+export function systemClock(lifetime?: AbortSignal): Clock {
+  if (lifetime?.aborted === false) {
+    const keepAlive = setInterval(() => undefined, timeoutMsMax)
+    lifetime.addEventListener('abort', () => clearInterval(keepAlive), { once: true })
+  }
   return {
     monotonicMs: () => performance.now(),
     wallMs: () => Date.now(),
-    after: startTimer,
+    after: (delayMs, fire) => startTimer(delayMs, fire, lifetime === undefined),
     atEndOfLoopTurn,
   }
 }
@@ -35,13 +40,14 @@ export function systemClock(): Clock {
  * milliseconds, so its own timers may fire a fraction of a millisecond early. `ports/Clock` promises "no
  * sooner", so `check` reads the time again.
  */
-function startTimer(delayMs: number, fire: () => void): Timer {
+function startTimer(delayMs: number, fire: () => void, keepsAlive: boolean): Timer {
   const dueMs = performance.now() + Math.max(0, delayMs)
   let handle: NodeJS.Timeout
   const scheduleCheck = (): void => {
     const remainingMs = Math.max(0, Math.ceil(dueMs - performance.now()))
     const marginMs = remainingMs >= minDelayForMarginMs ? 1 : 0
     handle = setTimeout(check, Math.min(remainingMs + marginMs, timeoutMsMax))
+    if (!keepsAlive) handle.unref()
   }
   const check = (): void => {
     if (performance.now() < dueMs) scheduleCheck()

@@ -9,12 +9,20 @@ const program = `
   import { createServer } from 'node:net'
   import { forceExitAfterDeadline } from '${source}/runtime/exit-deadline.ts'
   import { openLog } from '${source}/log.ts'
+  import { systemClock } from '${source}/clock.ts'
   const stop = new AbortController()
   const { log, flush } = await openLog({ level: 'info' })
   forceExitAfterDeadline(stop.signal, { log, flush, step: () => 'closing the log' })
+  const lifetime = new AbortController()
+  const clock = systemClock(lifetime.signal)
+  clock.after(60_000, () => {})
   const server = createServer().listen(0)
   process.on('SIGTERM', () => {
     stop.abort()
+    clock.after(10, () => {
+      process.stdout.write('stopped\\n')
+      lifetime.abort()
+    })
     if (process.argv.includes('closes')) server.close()
   })
   server.once('listening', () => process.stdout.write('ready\\n'))
@@ -32,8 +40,8 @@ async function runUntilTerm(...args: string[]): Promise<{ code: unknown; output:
   return { code, output }
 }
 
-t.test('a process that exits in time logs nothing', async (t) => {
-  t.same(await runUntilTerm('closes'), { code: 0, output: 'ready\n' })
+t.test('a process finishes its stop, and then waits for no timer of its clock', async (t) => {
+  t.same(await runUntilTerm('closes'), { code: 0, output: 'ready\nstopped\n' })
 })
 
 t.test('work that was not cancelled is logged, and does not delay the exit', async (t) => {
