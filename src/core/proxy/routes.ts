@@ -5,6 +5,13 @@
  * must pass the access rules of all of them. The rules come from the host's record and also from the endpoints, because
  * a machine may learn of either first. No request has two passwords, so a service's newest login replaces its others.
  */
+import {
+  forEachYielding,
+  groupYielding,
+  mapYielding,
+  runWithoutYielding,
+  sortYielding,
+} from '../../base/concurrency/parts.ts'
 import type { ServiceHost } from '../../base/network/overlay.ts'
 import { isOwnedBy, splitUrl, wildcardOver } from '../../base/network/proxy.ts'
 import type { HostRecord, HostRoute } from '../records/schemas/certificate.ts'
@@ -42,15 +49,23 @@ interface Line extends HostRoute {
 }
 
 /** `endpoints` are those of `proxyNetwork`. The result is sorted. */
-export function routesOf(
+export const routesOf = (
   hosts: readonly HostRecord[],
   endpoints: readonly EndpointRecord[],
-): readonly Route[] {
-  const records = new Map(hosts.map((record) => [record.host, record]))
-  const lines: Line[] = hosts.flatMap((record) =>
-    routesIn(record).map((route) => ({ ...route, host: record.host, record })),
-  )
-  for (const endpoint of endpoints.toSorted((a, b) => (a.address < b.address ? -1 : 1))) {
+): readonly Route[] => runWithoutYielding(routesYielding(hosts, endpoints))
+
+export function* routesYielding(
+  hosts: readonly HostRecord[],
+  endpoints: readonly EndpointRecord[],
+): Generator<undefined, readonly Route[]> {
+  const records = new Map<string, HostRecord>()
+  const lines: Line[] = []
+  yield* forEachYielding(hosts, (record) => {
+    records.set(record.host, record)
+    for (const route of routesIn(record)) lines.push({ ...route, host: record.host, record })
+  })
+  const byAddress = yield* sortYielding(endpoints, (a, b) => (a.address < b.address ? -1 : 1))
+  yield* forEachYielding(byAddress, (endpoint) => {
     for (const route of endpoint.hosts ?? []) {
       const record = records.get(route.host) ?? records.get(wildcardOver(route.host))
       if (record === undefined || !isOwnedBy(record, endpoint)) continue
@@ -58,10 +73,10 @@ export function routesOf(
       const serves = endpoint.isReady && route.port !== undefined
       lines.push(serves ? { ...line, server: { ...route, endpoint } } : line)
     }
-  }
-  return [...Map.groupBy(lines, ({ host, path = '' }) => host + path)]
-    .toSorted(([a], [b]) => (a < b ? -1 : 1))
-    .map(([, same]) => combine(same as [Line, ...Line[]]))
+  })
+  const groups = yield* groupYielding(lines, ({ host, path = '' }) => host + path)
+  const sorted = yield* sortYielding([...groups], ([a], [b]) => (a < b ? -1 : 1))
+  return yield* mapYielding(sorted, ([, same]) => combine(same as [Line, ...Line[]]))
 }
 
 const distinct = (texts: readonly (string | undefined)[]): string[] =>

@@ -2,7 +2,7 @@
 import { mapYielding } from '../../base/concurrency/parts.ts'
 import { isProxyUnit, proxyNetwork } from '../../base/network/proxy.ts'
 import { isServed, judgeRoute } from '../../core/proxy/health.ts'
-import { type Route, routesOf } from '../../core/proxy/routes.ts'
+import { type Route, routesYielding } from '../../core/proxy/routes.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Service } from '../../core/records/schemas/service.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -27,7 +27,8 @@ export async function readJudgedRoutes(
   const members = await listRecords(store, keyspace.networkMembers, 'local', { under })
   const endpoints = valuesOf(members).filter((each) => each.kind === 'endpoint')
   const hasReadyProxy = endpoints.some(({ unit, isReady }) => isReady && isProxyUnit(unit))
-  const routes = routesOf(valuesOf(hosts), endpoints)
+  const slices = new TimeSlices(context.clock)
+  const routes = await slices.runToEnd(routesYielding(valuesOf(hosts), endpoints))
   const loginFaults = await readLoginFaults(store, valuesOf(hosts), routes)
   const alerts = await listRecords(store, keyspace.alerts, 'local', { under: [hostErrors.name] })
   const proxy = {
@@ -37,7 +38,7 @@ export async function readJudgedRoutes(
     routesByHost: Map.groupBy(routes, ({ host }) => host),
   }
   if (routes.every((each) => isServed(each, proxy)))
-    return routes.map((each) => ({ ...each, state: 'up' }))
+    return slices.runToEnd(mapYielding(routes, (each) => ({ ...each, state: 'up' as const })))
 
   const stored = await listRecords(store, keyspace.serviceStatuses, 'local')
   const statuses = new Map(stored.map(({ value }) => [value.service, value]))
@@ -64,7 +65,7 @@ export async function readJudgedRoutes(
     }
     return { ...route, ...judgeRoute(route, { ...proxy, statusOf, causeOf, isNew }) }
   })
-  return new TimeSlices(context.clock).runToEnd(judged)
+  return slices.runToEnd(judged)
 }
 
 async function readLoginFaults(
