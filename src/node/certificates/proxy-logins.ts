@@ -76,6 +76,16 @@ export interface ProxyLoginsOptions {
   readonly onChange: () => void
 }
 
+interface LoginUse {
+  /** `HOST/SECRET`. */
+  readonly key: string
+  readonly name: string
+  readonly record: HostRecord
+}
+
+const usesOf = (record: HostRecord): LoginUse[] =>
+  loginsOf(record.routes).map((name) => ({ key: `${record.host}/${name}`, name, record }))
+
 /** While no voter answers, it keeps the last users. */
 export class ProxyLogins {
   readonly #options: ProxyLoginsOptions
@@ -85,6 +95,8 @@ export class ProxyLogins {
   #hosts: readonly HostRecord[] = []
   /** By host name: the last records whose logins are all in `#opened`. */
   #read: ReadonlyMap<string, HostRecord> | undefined
+  /** The keys of the logins whose last fetch has failed, the latest failure last. */
+  #failed: readonly string[] = []
 
   constructor(options: ProxyLoginsOptions) {
     this.#options = options
@@ -111,32 +123,56 @@ export class ProxyLogins {
     return login && 'users' in login ? login.users : undefined
   }
 
+  /** A pass ends at its first failure, so that voters in trouble get one request a second. That login then comes last. */
   async #update(): Promise<void> {
-    const { clock, log, signal, onChange } = this.#options
-    const unused = new Set(this.#opened.keys())
+    const { clock, log, signal } = this.#options
     const records = this.#hosts
-    try {
-      for (const record of records) {
-        for (const name of loginsOf(record.routes)) {
-          unused.delete(`${record.host}/${name}`)
-          await this.#open(record, name)
-        }
+    const missing = records.flatMap(usesOf).filter((use) => !this.#has(use))
+    const ranks = new Map(this.#failed.map((key, rank) => [key, rank]))
+    const rankOf = ({ key }: LoginUse): number => ranks.get(key) ?? -1
+    const ordered = missing.toSorted((a, b) => rankOf(a) - rankOf(b))
+    for (const use of ordered) {
+      if (signal.aborted) return
+      try {
+        await this.#open(use)
+      } catch (error) {
+        log.debug('cannot read the login of a route', {
+          login: use.key,
+          cause: describeError(error),
+        })
+        const others = ordered.filter((each) => each !== use && ranks.has(each.key))
+        this.#failed = [...others, use].map(({ key }) => key)
+        this.#publish(records)
+        await sleep(clock, retryMs, signal)
+        this.#task.request()
+        return
       }
-    } catch (error) {
-      log.debug('cannot read the logins of routes', { cause: describeError(error) })
-      await sleep(clock, retryMs, signal)
-      if (!signal.aborted) this.#task.request()
-      return
     }
-    for (const key of unused) this.#opened.delete(key)
-    this.#read = new Map(records.map((each) => [each.host, each]))
-    if (!signal.aborted) onChange()
+    this.#failed = []
+    this.#publish(records)
   }
 
-  async #open({ host, loginsVersion }: HostRecord, name: string): Promise<void> {
-    const { fetchLogin, log, signal } = this.#options
-    const known = this.#opened.get(`${host}/${name}`)
-    if (signal.aborted || (known !== undefined && known.loginsVersion === loginsVersion)) return
+  #has({ key, record }: LoginUse): boolean {
+    const known = this.#opened.get(key)
+    return known !== undefined && known.loginsVersion === record.loginsVersion
+  }
+
+  /** A host name that lacks a login keeps its earlier record, and that record's users. */
+  #publish(records: readonly HostRecord[]): void {
+    const isComplete = (record: HostRecord): boolean =>
+      usesOf(record).every((use) => this.#has(use))
+    if (this.#read === undefined && !records.every(isComplete)) return
+    const read = records.flatMap((each) =>
+      isComplete(each) ? each : (this.#read?.get(each.host) ?? []),
+    )
+    this.#read = new Map(read.map((each) => [each.host, each]))
+    const used = new Set([...records, ...read].flatMap(usesOf).map(({ key }) => key))
+    for (const key of this.#opened.keys()) if (!used.has(key)) this.#opened.delete(key)
+    if (!this.#options.signal.aborted) this.#options.onChange()
+  }
+
+  async #open({ key, name, record: { host, loginsVersion } }: LoginUse): Promise<void> {
+    const { fetchLogin, log } = this.#options
     const login = await fetchLogin({ host, name })
     if ('problem' in login)
       log.warn('a route answers 503, because its login is unusable', {
@@ -144,6 +180,6 @@ export class ProxyLogins {
         name,
         cause: login.problem,
       })
-    this.#opened.set(`${host}/${name}`, { login, loginsVersion })
+    this.#opened.set(key, { login, loginsVersion })
   }
 }
