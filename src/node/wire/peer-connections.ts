@@ -260,7 +260,13 @@ export class PeerConnections {
     return this.#connect(machine, purpose, to)
   }
 
-  async #checkWhetherSlow(machine: string): Promise<void> {
+  /** Multiplies the time for which a stream to `machine` may be silent; see `SlowPeers`. */
+  slownessOf(machine: string): number {
+    return this.#slowPeers.factorOf(machine, this.#options.clock.monotonicMs())
+  }
+
+  /** Call this when a stream is closed because `machine` has not answered. Never rejects. */
+  async checkWhetherSlow(machine: string): Promise<void> {
     if (await this.probeKernel(machine))
       this.#slowPeers.add(machine, this.#options.clock.monotonicMs())
   }
@@ -275,9 +281,8 @@ export class PeerConnections {
       clock,
       idleTimeoutMs: idleTimeoutsMs.opened,
       unusedMsMax,
-      timeScale: () =>
-        (this.#options.timeScale?.() ?? 1) * this.#slowPeers.factorOf(machine, clock.monotonicMs()),
-      onSilence: () => void this.#checkWhetherSlow(machine),
+      timeScale: () => (this.#options.timeScale?.() ?? 1) * this.slownessOf(machine),
+      onSilence: () => void this.checkWhetherSlow(machine),
       onClose: forget,
     }
     const retryAtMs = clock.monotonicMs() + attemptEveryMs

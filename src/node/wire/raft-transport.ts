@@ -20,9 +20,16 @@ const bulkThresholdBytes = 64 * 1024
 const maxBufferedBytes = 8 * 1024 * 1024
 /**
  * A control stream without a response for this long is closed. When a network partition heals, a new stream opens
- * immediately, but the kernel's retransmission on the old stream may pause for many seconds.
+ * immediately, but the kernel's retransmission on the old stream may pause for many seconds. `SlowPeers` get more time.
  */
 const responseTimeoutMs = 1200
+/**
+ * A member that waits for a response repeats its message within this time. After a longer gap, it expected none, or it
+ * has stalled and could not read it. So the peer's time begins again.
+ */
+const sendGapMsMax = 500
+/** After a gap of this length, the stream is replaced anyway, because the peer may have rebooted. */
+const unusedMsMax = 5000
 const redialMinMs = 20
 const redialMaxMs = 500
 
@@ -38,9 +45,11 @@ const electionMessages: ReadonlySet<FramedMessage['kind']> = new Set([
 interface MemberStream {
   stream: Stream | undefined
   /**
-   * The send time of the oldest unanswered message. Undefined if nothing was sent since data last arrived.
+   * The send time of the oldest unanswered message since the last gap. Undefined if nothing was sent since data last arrived.
    */
   unansweredSinceMs: number | undefined
+  /** When the last message for the member was passed to `send`. Only for the control stream. */
+  usedMs: number
   dialing: boolean
   /**
    * The newest vote request or `timeoutNow` message passed to `send` while this stream was not open. The message is
@@ -83,7 +92,7 @@ export class RaftTransport {
     if (this.#closed) return
     const purpose = purposeOf(message)
     const memberStream = this.#streamOf(message.to, purpose)
-    this.#closeSilentStreams(message.to)
+    this.#closeSilentStreams(message)
     if (memberStream.stream === undefined) {
       this.#dial(message.to, purpose, memberStream)
       // The control stream is used until the bulk stream is open.
@@ -117,12 +126,26 @@ export class RaftTransport {
     for (const { stream } of [...control.values(), ...bulk.values()]) stream?.close()
   }
 
-  #closeSilentStreams(id: MemberId): void {
-    const { stream, unansweredSinceMs } = this.#streamOf(id, 'control')
-    if (stream === undefined || unansweredSinceMs === undefined) return
-    if (this.#options.clock.monotonicMs() - unansweredSinceMs < responseTimeoutMs) return
-    stream.close()
-    this.#streamOf(id, 'bulk').stream?.close()
+  #closeSilentStreams({ to, kind }: FramedMessage): void {
+    const { clock, connections, machineOf } = this.#options
+    const control = this.#streamOf(to, 'control')
+    const nowMs = clock.monotonicMs()
+    const gapMs = nowMs - control.usedMs
+    control.usedMs = nowMs
+    if (control.stream === undefined || control.unansweredSinceMs === undefined) return
+    const isInUse = gapMs < unusedMsMax
+    if (isInUse && gapMs > sendGapMsMax) control.unansweredSinceMs = nowMs
+    const silentMs = nowMs - control.unansweredSinceMs
+    if (silentMs < responseTimeoutMs) return
+    const machine = machineOf(to)
+    if (isInUse && machine !== undefined) {
+      if (silentMs < responseTimeoutMs * connections.slownessOf(machine)) return
+      // A healthy member may ignore a candidate, but not its leader.
+      if (kind === 'heartbeat' || kind === 'append') void connections.checkWhetherSlow(machine)
+    }
+    control.unansweredSinceMs = undefined
+    control.stream.close()
+    this.#streamOf(to, 'bulk').stream?.close()
   }
 
   #write(memberStream: MemberStream, stream: Stream, message: FramedMessage): void {
@@ -141,6 +164,7 @@ export class RaftTransport {
       memberStream = {
         stream: undefined,
         unansweredSinceMs: undefined,
+        usedMs: -Infinity,
         dialing: false,
         pending: undefined,
         notBeforeMs: 0,
