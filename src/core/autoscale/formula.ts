@@ -55,15 +55,27 @@ export function readingFromTotal(
   return { metric, target, result: { value: total, needed }, note: '' }
 }
 
-/** `perSecond` is the rate of all instances together, or null if no proxy was measured. */
-export const requestsReading = (
+/**
+ * `perSecond` is the rate of all instances together, or null if no proxy was measured. An incomplete rate is a lower
+ * bound, so it can only add instances.
+ */
+export function requestsReading(
   perSecond: number | null,
   target: number,
   current: number,
-): Reading =>
-  perSecond === null
-    ? { metric: 'requests', target, result: null, note: 'no proxy has been measured' }
-    : readingFromTotal('requests', perSecond, target, current)
+  isIncomplete = false,
+): Reading {
+  if (perSecond === null)
+    return { metric: 'requests', target, result: null, note: 'no proxy has been measured' }
+  const reading = readingFromTotal('requests', perSecond, target, current)
+  if (!isIncomplete) return reading
+  const needed = Math.max(current, reading.result?.needed ?? 0)
+  return {
+    ...reading,
+    result: { value: perSecond, needed },
+    note: 'the requests of a proxy may be missing',
+  }
+}
 
 /**
  * Computes the reading from the usage of each instance. Instances without a measurement make a change smaller, never

@@ -23,6 +23,9 @@ export type RowKey = number
 /** The key of the only row of the table `cluster`. */
 export const clusterKey: RowKey = 0
 
+/** In the table `requests`, the first value of this row counts the proxies whose requests the other rows lack. */
+export const unmeasuredProxiesKey: RowKey = 0
+
 const keyBytes = 8
 
 export const rowBytesOf = (table: TableName): number =>

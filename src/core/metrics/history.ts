@@ -4,7 +4,14 @@
  */
 import { assertPresent } from '../../base/assert.ts'
 import { Archive, type ArchiveContents } from './archive.ts'
-import { findRow, type Frame, hasValidLength, type RowKey, RowsBuilder } from './frame.ts'
+import {
+  findRow,
+  type Frame,
+  hasValidLength,
+  type RowKey,
+  RowsBuilder,
+  unmeasuredProxiesKey,
+} from './frame.ts'
 import { addCounts, figureNames, figuresOf, noRequests } from '../../base/network/requests.ts'
 import {
   finestStepMs,
@@ -105,7 +112,7 @@ export class History {
   /**
    * The last `rangeMs` of one row, at the finest resolution that covers this range. If the history is shorter than the
    * range, the result starts at its first frame. `rangeMs` is at most `historyMs`. The series of the table `requests`
-   * are those of `RequestFigures`.
+   * are those of `RequestFigures`, and `unmeasuredProxies`.
    */
   read(table: TableName, key: RowKey, rangeMs: number, nowMs: number): TimeSeries {
     const archives = this.#archivesToRead(table, nowMs - rangeMs, nowMs)
@@ -116,7 +123,12 @@ export class History {
     for (let atMs = startMs; atMs <= nowMs; atMs += stepMs) {
       points.push(valuesAt(archives, key, atMs))
     }
-    return { startMs, stepMs, series: seriesOf(table, points) }
+    const series = seriesOf(table, points)
+    if (table !== 'requests') return { startMs, stepMs, series }
+    const unmeasuredProxies = points.map(
+      (_, step) => valuesAt(archives, unmeasuredProxiesKey, startMs + step * stepMs)?.[0] ?? null,
+    )
+    return { startMs, stepMs, series: { ...series, unmeasuredProxies } }
   }
 
   clear(): void {

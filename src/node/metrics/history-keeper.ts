@@ -66,6 +66,8 @@ const loadsAgeMsMax = 60_000
 const usageAgeMsMax = 2.5 * finestStepMs
 /** A machine deletes its history when it has not been a Raft member for this long. */
 const withoutMemberMsMax = 600_000
+/** In each step, the leader probes only this many of the machines that were lost last. */
+const probedMachinesMax = 16
 
 /** The history as the API reads it. No method checks permissions. */
 export interface MetricsHistory {
@@ -94,7 +96,7 @@ export interface MetricsCore {
   readonly memberStore: MemberStore | undefined
   readonly leaderControllers: { readonly unplacedUnitCount: number | undefined } | undefined
   readonly machineRecords: readonly MachineRecord[]
-  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo' | 'probeKernel'>
   knownMembers(): readonly KnownMember[]
   leaderMachine(): Promise<string>
   connectToMember(): Promise<CallStream>
@@ -199,6 +201,11 @@ export class HistoryKeeper implements MetricsHistory {
   /** The rates in each step of the last minute, the newest last. Empty unless this machine leads, and a proxy was measured. */
   recentRequests(subject: RequestSubject): readonly RequestCounts[] {
     return this.#leading?.requests.of(subject) ?? []
+  }
+
+  /** Whether one of the last `steps` of `recentRequests` lacks the requests of a proxy. */
+  areRequestsIncomplete(steps: number): boolean {
+    return this.#leading?.requests.isIncomplete(steps) ?? false
   }
 
   async read(query: HistoryQuery): Promise<TimeSeries> {
@@ -372,9 +379,11 @@ export class HistoryKeeper implements MetricsHistory {
     }
     this.#leaderClockOffsetMs = undefined
     const nowMs = clock.wallMs()
+    const runningLostCount = leading.requests.isCurrent ? await this.#countRunningLost() : 0
     const slices = new TimeSlices(clock)
     const recording = leading.recorder.record(stepStart(nowMs, finestStepMs), {
       machines: core.machineRecords,
+      runningLostCount,
       unplacedUnitCount: core.leaderControllers?.unplacedUnitCount,
       storeUsedBytes: leading.store.gate.usage().usedBytes,
     })
@@ -390,6 +399,17 @@ export class HistoryKeeper implements MetricsHistory {
     // A downsampled frame is never recomputed, so do not downsample while frames from other members may still arrive.
     if (!leading.hasCaughtUp) return
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
+  }
+
+  /** Counts the lost machines whose kernels answer. Their containers serve on. */
+  async #countRunningLost(): Promise<number> {
+    const { machineRecords, connections } = this.#options.core
+    const probes = machineRecords
+      .filter(({ status, drain, power }) => status === 'lost' && !drain && !power)
+      .toSorted((a, b) => b.statusSinceMs - a.statusSinceMs)
+      .slice(0, probedMachinesMax)
+      .map(({ id }) => connections.probeKernel(id))
+    return (await Promise.all(probes)).filter(Boolean).length
   }
 
   /**

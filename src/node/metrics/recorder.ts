@@ -4,7 +4,7 @@
  * subject.
  */
 import { utf8 } from '../../base/encoding/bytes.ts'
-import { proxyPrefix } from '../../base/network/proxy.ts'
+import { proxyNetwork, proxyPrefix, proxyService } from '../../base/network/proxy.ts'
 import { jobNameOf } from '../../base/units/jobs.ts'
 import { type MachineStatus, statusOf } from '../../base/machines/status.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
@@ -14,6 +14,7 @@ import {
   hasValidLength,
   type RowKey,
   RowsBuilder,
+  unmeasuredProxiesKey,
 } from '../../core/metrics/frame.ts'
 import {
   type ClusterSeries,
@@ -23,7 +24,7 @@ import {
   tableNames,
   type Values,
 } from '../../core/metrics/series.ts'
-import { jobs, placements } from '../../core/records/keyspace.ts'
+import { jobs, networkMembers, placements } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Store } from '../../core/store/store.ts'
@@ -75,6 +76,8 @@ export interface RecorderOptions {
 /** The facts about the cluster that no machine reports. */
 export interface ClusterFacts {
   readonly machines: readonly Pick<MachineRecord, 'id' | 'status' | 'power'>[]
+  /** The number of lost machines that still run. Their placements are gone, so each of them may have a proxy. */
+  readonly runningLostCount?: number
   /** Undefined before the leader's first plan. */
   readonly unplacedUnitCount: number | undefined
   readonly storeUsedBytes: number
@@ -200,6 +203,7 @@ export class Recorder {
     const ofProxies = reports
       .map(({ requestRows }) => requestRows)
       .filter((rows) => rows !== undefined)
+    builders.requests.add(unmeasuredProxiesKey, [yield* this.#countUnmeasuredProxies(facts)])
     for (const rows of ofProxies) yield* builders.requests.addAll(rows)
     const frames: Frame[] = []
     for (const table of tableNames) {
@@ -207,6 +211,23 @@ export class Recorder {
       frames.push({ table, stepMs: finestStepMs, atMs, rows: yield* builders[table].build() })
     }
     return frames
+  }
+
+  /** A proxy serves on while its node or its engine does not answer. */
+  *#countUnmeasuredProxies({
+    machines,
+    runningLostCount = 0,
+  }: ClusterFacts): Generator<undefined, number> {
+    const found = this.#options.store().range(networkMembers.under(proxyNetwork, proxyService))
+    const withProxy = new Set<string>()
+    yield* forEachYielding(found.kind === 'range' ? found.result.items : [], (item) => {
+      const proxy = networkMembers.read(item)?.value
+      if (proxy?.kind === 'endpoint' && proxy.isReady) withProxy.add(proxy.machine)
+    })
+    const silent = machines.filter(
+      ({ id }) => withProxy.has(id) && this.#reports.get(id)?.requestRows === undefined,
+    )
+    return silent.length + runningLostCount
   }
 
   #hasProxy(machine: string): boolean {

@@ -5,6 +5,7 @@ import path from 'node:path'
 import t, { type Test } from 'tap'
 import { latencyBoundsMs } from '../../../src/base/network/requests.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
+import type { TimeSeries } from '../../../src/core/metrics/history.ts'
 import { parseBackendName, routerNameOf } from '../../../src/core/proxy/names.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { alertTimers } from '../../../src/core/records/keyspace.ts'
@@ -30,7 +31,7 @@ const blog = (seconds: number) => ({
 })
 const on = (name: string) => ({ placement: { constraints: [`node.hostname == ${name}`] } })
 
-async function start(t: Test, machines: 1 | 3) {
+async function start(t: Test, machines: 1 | 2 | 3) {
   const cluster = new SimulatedCluster({
     seed: 3,
     shape: { machines, voters: 3 },
@@ -315,4 +316,39 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   t.ok(isHanging)
   await cluster.runFor(8000)
   t.notMatch(await cli('status'), '5xx')
+})
+
+t.test('a proxy that is not measured shows in the history, and removes no replica', async (t) => {
+  const { cluster, cli, up } = await start(t, 2)
+  await up('shop', { web: { ...site('shop'), deploy: { replicas: 3, ...on('m1') } } })
+  sendRequests(cluster, () => false)
+  await cluster.runFor(35_000)
+  const unmeasuredProxies = async () => {
+    const { series } = await request<TimeSeries>(
+      cluster,
+      'GET',
+      '/v1/hosts/shop.test/requests/history',
+    )
+    return series['unmeasuredProxies']?.findLast((count) => count !== null)
+  }
+  t.equal(await unmeasuredProxies(), 0)
+  const [first, ...others] = cluster.machines
+  const silent = others.find(({ proxy }) => proxy.routesText !== undefined)!
+  silent.engine.hang()
+  await cluster.runFor(45_000)
+  t.equal(await unmeasuredProxies(), 1, 'its engine hangs')
+  t.match(
+    await cli('service autoscale set shop/web --max 5 --requests 1000 --down-after 0s'),
+    'exit code 0',
+  )
+  silent.crash()
+  await cluster.runFor(35_000)
+  t.equal(await unmeasuredProxies(), 1, 'its node is gone')
+  const replicas = first!.engine.running.filter(({ labels }) =>
+    readLabels(labels)?.unit.startsWith('shop-web'),
+  )
+  t.equal(replicas.length, 3)
+  silent.losePower()
+  await cluster.runFor(15_000)
+  t.equal(await unmeasuredProxies(), 0, 'it is off')
 })

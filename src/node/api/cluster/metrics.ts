@@ -53,7 +53,7 @@ const historyResponseSchema = namedSchema(
       list(nullable(number())),
       `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
         `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}. ` +
-        `A history of requests has only ${figureNames.join(', ')}.`,
+        `A history of requests has only ${figureNames.join(', ')}, and unmeasuredProxies, whose requests those may lack.`,
     ),
   },
 )

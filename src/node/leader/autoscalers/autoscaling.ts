@@ -37,7 +37,10 @@ const concurrentReadsMax = 16
 
 export interface AutoscalingOptions {
   readonly urlReader: UrlReader
-  readonly metricsHistory: Pick<HistoryKeeper, 'latestUsage' | 'recentRequests' | 'recordUrlValue'>
+  readonly metricsHistory: Pick<
+    HistoryKeeper,
+    'latestUsage' | 'recentRequests' | 'areRequestsIncomplete' | 'recordUrlValue'
+  >
   readonly crypto: Pick<Crypto, 'sha256'>
   readonly clusterKeys: Pick<ClusterKeys, 'decrypt'>
   readonly forwarder: Pick<Forwarder, 'callLeader'>

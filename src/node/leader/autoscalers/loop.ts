@@ -36,7 +36,7 @@ const reportAfterMs = 120_000
 
 export interface LoopSources {
   readonly states: RunningStates
-  readonly history: Pick<HistoryKeeper, 'latestUsage' | 'recentRequests'>
+  readonly history: Pick<HistoryKeeper, 'latestUsage' | 'recentRequests' | 'areRequestsIncomplete'>
   /** Never rejects. */
   readonly readUrl: (autoscaler: AutoscalerRecord, signal: AbortSignal) => Promise<UrlMetric>
 }
@@ -161,8 +161,10 @@ export class AutoscalerLoop {
     requireHostName(name, target)
     const steps = this.#sources.history.recentRequests({ kind: 'service', service: name })
     // These steps cover the time since the last round.
-    const perSecond = steps.length === 0 ? null : totalOf(meanOf(steps.slice(-2)))
-    return [requestsReading(perSecond, requests, target.instances.length)]
+    const stepCount = 2
+    const perSecond = steps.length === 0 ? null : totalOf(meanOf(steps.slice(-stepCount)))
+    const isIncomplete = this.#sources.history.areRequestsIncomplete(stepCount)
+    return [requestsReading(perSecond, requests, target.instances.length, isIncomplete)]
   }
 
   /** Resolves with false if the autoscaler or its target has changed since it was read. */

@@ -2,7 +2,7 @@
  * The leader's view of the last minute of requests, for alerts, autoscalers and lists. It is not read from the history:
  * after the wall clock is set back, the history has old frames for the current time.
  */
-import { findRow, type Frame } from '../../../core/metrics/frame.ts'
+import { findRow, type Frame, unmeasuredProxiesKey } from '../../../core/metrics/frame.ts'
 import {
   addCounts,
   noRequests,
@@ -33,6 +33,13 @@ export class RecentRequests {
 
   get isCurrent(): boolean {
     return this.#clock.monotonicMs() - this.#addedMs <= ageMsMax
+  }
+
+  /** Whether one of the last `count` steps lacks the requests of a proxy. */
+  isIncomplete(count: number): boolean {
+    return this.#steps
+      .slice(-count)
+      .some((rows) => (findRow('requests', rows, unmeasuredProxiesKey)?.[0] ?? 0) > 0)
   }
 
   add({ rows }: Frame): void {

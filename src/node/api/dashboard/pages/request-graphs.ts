@@ -20,6 +20,18 @@ const definitions: readonly GraphDefinition[] = [
   { title: 'Latency', unit: 'ms', seriesByLine: { median: 'latencyP50Ms', p95: 'latencyP95Ms' } },
 ]
 
+/** Marks where the figures begin to lack the requests of a proxy, and where they have all again. */
+function* incompleteMarks({ startMs, stepMs, series }: TimeSeries) {
+  let wasIncomplete = false
+  for (const [step, count] of (series['unmeasuredProxies'] ?? []).entries()) {
+    if (count === null) continue
+    const isIncomplete = count > 0
+    if (isIncomplete !== wasIncomplete)
+      yield { atMs: startMs + step * stepMs, label: isIncomplete ? 'incomplete' : 'complete' }
+    wasIncomplete = isIncomplete
+  }
+}
+
 /** Memoised, so that the diff of two views can skip unchanged graphs by reference. */
 const markedGraphs = memoize((history: TimeSeries) =>
   memoize((project: ProjectRecord) => {
@@ -27,6 +39,7 @@ const markedGraphs = memoize((history: TimeSeries) =>
       atMs: createdMs,
       label: `#${number}`,
     }))
+    marks.push(...incompleteMarks(history))
     return allGraphs(definitions, history).map((graph) => ({ ...graph, marks }))
   }),
 )
