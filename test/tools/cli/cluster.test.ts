@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import t from 'tap'
+import { remainingUnits } from '../../../src/tools/cli/machines/drain-machine.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import {
   admissions,
@@ -502,6 +503,20 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   t.not((await node.ask('GET', '/v1/machines')).value.machines[1].drain, null, 'the drain goes on')
 })
 
+t.test('a drain names the machine that has the replacement, not the first choice', async (t) => {
+  const machines = ['placed', 'possible', 'placed'].map((verdict, n) => ({
+    id: `n${n}`,
+    name: `n${n}`,
+    verdict,
+  }))
+  const node = {
+    listUnits: async () => ({ units: [{ name: 'web.service', machine: 'n0', run: {} }] }),
+    getUnit: async () => ({}),
+    explainUnit: async () => ({ machines }),
+  }
+  t.match(await remainingUnits(node as never, 'n0'), [/n2/])
+})
+
 t.test('a drain that makes no progress shows what each remaining unit waits for', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const files = {
@@ -533,7 +548,7 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
   const drained = await jangada('machine drain n2', { sleep, monotonicMs: () => nowMs })
   t.same(drained.out.split('\n'), [
     'n2: 4 units to move',
-    '  free.service: it waits until its replacement runs on n1',
+    '  free.service: it waits until its replacement is placed',
     '  slow.service: it is stopping',
     '  ssd.service: n1: MachineMetadata requires disk=ssd; disk is not set; next: jangada machine label n1 disk=ssd',
     '  gone.service: it is stopping',

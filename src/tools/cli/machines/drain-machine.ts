@@ -199,8 +199,10 @@ async function reasonUnitStays(
 }
 
 function otherMachinesText(others: WhyResponse['machines']): string {
-  const next = others.find(({ verdict }) => verdict !== 'refused')
+  const next = others.find(({ verdict }) => verdict === 'placed')
   if (next !== undefined) return `it waits until its replacement runs on ${next.name}`
+  if (others.some(({ verdict }) => verdict === 'possible'))
+    return 'it waits until its replacement is placed'
   if (others.length === 0) return 'there is no other machine'
   return [reasonsByMachine(others), ...remedyLines(others).slice(0, 1)].join('; ')
 }
