@@ -46,7 +46,7 @@ export type Decision =
       readonly machine: MachineId
       readonly reason: UnplaceReason
     }
-  /** An update moves the unit off `machine`. The old container runs until it is replaced: see `displaced.ts`. */
+  /** The unit must leave `machine`. The old container runs until it is replaced: see `displaced.ts`. */
   | {
       readonly kind: 'displace'
       readonly unit: UnitName

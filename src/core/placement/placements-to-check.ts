@@ -5,6 +5,7 @@
 import { firstYielding, forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import type { MachineState } from './scheduler-view.ts'
 import type { SchedulerState } from './scheduler-state.ts'
+import type { Retention } from './retention.ts'
 import { byPlacementOrder } from './order.ts'
 import type { ChangedPlacement, SchedulerPlacement, SchedulerUnit } from './types.ts'
 
@@ -79,16 +80,18 @@ export function* placementsUnderOlderFile(
 }
 
 /**
- * A displaced placement keeps an old container running during a rolling update (`displaced.ts`). Returns the displaced
+ * A displaced placement keeps an old container running (`displaced.ts`). Returns the displaced
  * placements that are no longer needed: the container has ended, or its replacement has taken over.
  */
 export function finishedDisplacements(
   cluster: SchedulerState,
+  retention: Retention,
 ): Generator<undefined, SchedulerPlacement[]> {
   const finished = [...cluster.displacedPlacements].filter(({ unit: name, displaced }) => {
     const unit = cluster.unit(name)
     // After taking over, the replacement may have failed or lost its machine. The old container is then kept.
     const hasReplacement = unit !== undefined && !cluster.needsMachine(unit)
+    if (displaced === 'unchanged') return hasReplacement && retention.hasTakenOver(unit)
     return displaced === 'stopped' || (displaced === 'replaced' && hasReplacement)
   })
   return sortYielding(finished, byMachineAndUnit)

@@ -40,7 +40,7 @@ export function* planInStages(
     if (leaving.length === before.length) break
     // The first stage has already checked the changed files against their machines.
     const placements = after.placements.map(
-      ({ previousNeeds: _needs, isRollingUpdate: _isRolling, ...rest }) => rest,
+      ({ previousNeeds: _needs, isDisplaceable: _isDisplaceable, ...rest }) => rest,
     )
     const freed = { ...after, placements, leaving }
     const next = yield* planYielding(freed)

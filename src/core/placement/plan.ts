@@ -33,7 +33,13 @@ import {
   obstacleOf,
 } from './constraints/list.ts'
 import { victimsOf } from './constraints/replaces.ts'
-import { bestMachineFor, lostMachineOf, newHomeAtVolume } from './search.ts'
+import {
+  bestHomeFor,
+  bestMachineFor,
+  lostMachineOf,
+  needsNewHome,
+  newHomeAtVolume,
+} from './search.ts'
 import { Retention } from './retention.ts'
 import type { Decision, ObstacleCounts, Plan, UnplaceReason } from './decisions.ts'
 import type { SchedulerUnit, Snapshot } from './types.ts'
@@ -68,13 +74,18 @@ export function* planYielding(snapshot: Snapshot): Generator<undefined, Plan> {
         : [[`${each.machine}/${each.unit}`, each.isRunning] as const],
     ),
   )
-  const downPlacements = snapshot.placements
-    .filter(({ isDown }) => isDown)
-    .map(({ machine, unit }) => `${machine}/${unit}`)
+  const keysWith = (flag: 'isDown' | 'hasStarted' | 'isPortable'): Set<string> =>
+    new Set(
+      snapshot.placements
+        .filter((each) => each[flag])
+        .map(({ machine, unit }) => `${machine}/${unit}`),
+    )
   const { movesMax, decisionsMax } = snapshot
   return yield* planFrom(state, {
     runStates,
-    downPlacements: new Set(downPlacements),
+    downPlacements: keysWith('isDown'),
+    startedPlacements: keysWith('hasStarted'),
+    portablePlacements: keysWith('isPortable'),
     movesMax,
     decisionsMax,
   })
@@ -93,6 +104,9 @@ export interface PlanInput {
   readonly runStates: ReadonlyMap<string, boolean>
   /** Keyed by `machine/unit`: the placements for which `SchedulerPlacement.isDown` is true. */
   readonly downPlacements?: ReadonlySet<string>
+  /** Likewise for `hasStarted` and `isPortable`. */
+  readonly startedPlacements?: ReadonlySet<string>
+  readonly portablePlacements?: ReadonlySet<string>
   /** As `Snapshot.movesMax`. */
   readonly movesMax: number | undefined
   /** As `Snapshot.decisionsMax`. */
@@ -124,16 +138,18 @@ class PlanBuilder {
   readonly #runStates: Map<string, boolean>
   readonly #availability: Availability
   readonly #retention: Retention
+  readonly #input: PlanInput
+  /** The fenced units that this plan has placed on draining machines. `oldCopies` learns of them only afterwards. */
+  readonly #fencedInDrain = new Set<UnitName>()
   #movesLeft: number
   readonly #decisionsMax: number
   #waitsForCapacity = false
   /** Whether unwanted placements remain for the next plan to remove. */
   #hasUnwantedLeft = false
 
-  constructor(
-    { cluster, obstacleCache, unplaced }: PlanningState,
-    { runStates, downPlacements, movesMax, decisionsMax }: PlanInput,
-  ) {
+  constructor({ cluster, obstacleCache, unplaced }: PlanningState, input: PlanInput) {
+    const { runStates, downPlacements, movesMax, decisionsMax } = input
+    this.#input = input
     this.#cluster = cluster
     this.#obstacleCache = obstacleCache
     this.#unplaced = unplaced
@@ -179,11 +195,13 @@ class PlanBuilder {
 
   *#removeFinishedDisplacements(): Generator<undefined> {
     if (this.#cluster.displacedPlacements.isEmpty) return
-    yield* forEachYielding(yield* finishedDisplacements(this.#cluster), (placement) => {
-      const { unit, machine } = placement
-      this.#decisions.push({ kind: 'unplace', unit, machine, reason: { kind: 'moved' } })
-      this.#cluster.displacedPlacements.delete(placement)
-    })
+    const finished = yield* finishedDisplacements(this.#cluster, this.#retention)
+    yield* forEachYielding(finished, ({ unit, machine }) => this.#removeDisplaced(unit, machine))
+  }
+
+  #removeDisplaced(unit: UnitName, machine: MachineId): void {
+    if (this.#decideRemoval(unit, machine, { kind: 'moved' }))
+      this.#cluster.displacedPlacements.delete({ unit, machine })
   }
 
   /** Takes the units of a group off every machine other than `home`. Skips machines that they are leaving anyway. */
@@ -192,8 +210,36 @@ class PlanBuilder {
     const obstacle = { kind: 'groupElsewhere', group, home } as const
     for (const unit of groups.membersOf(group)) {
       for (const machine of groups.staysOn(unit).toSorted()) {
-        if (machine !== home) this.#unplace(unit, machine, { kind: 'obstacle', obstacle })
+        const state = this.#cluster.machines.get(machine)
+        if (machine !== home && state !== undefined) this.#evict(unit, state, obstacle)
       }
+    }
+  }
+
+  /**
+   * Takes the group off a home that does not suit `waiting`, if another machine may run all of it. The containers keep
+   * running until they are replaced. A group stays if one of them cannot, or might leave data behind.
+   */
+  #displaceGroup(waiting: SchedulerUnit, group: string): void {
+    const { groups, displacedPlacements } = this.#cluster
+    const placed = groups
+      .membersOf(group)
+      .filter(({ endedOnMachine }) => endedOnMachine === undefined)
+      .flatMap((unit) => groups.staysOn(unit).map((machine) => ({ unit, machine })))
+    // After a rollback in the middle of such a move, the container on the previous home still serves.
+    const isReplacement = (unit: SchedulerUnit): boolean =>
+      displacedPlacements.stagesOf(unit).includes('unchanged')
+    const mayLeave = placed.every(
+      ({ unit, machine }) =>
+        !this.#isFollowed(unit) &&
+        (isReplacement(unit) || this.#input.portablePlacements?.has(`${machine}/${unit.name}`)),
+    )
+    const home = mayLeave ? bestHomeFor(waiting, this.#cluster) : undefined
+    if (home === undefined) return
+    const reason = { kind: 'obstacle', obstacle: { kind: 'groupElsewhere', group, home } } as const
+    for (const { unit, machine } of placed) {
+      if (isReplacement(unit)) this.#unplace(unit, machine, reason)
+      else this.#displace(unit, machine, reason)
     }
   }
 
@@ -329,7 +375,8 @@ class PlanBuilder {
   *spread(): Generator<undefined> {
     const cluster = this.#cluster
     yield* forEachYielding(yield* placementsUnderOlderFile(cluster), ({ unit, state, mayMove }) => {
-      if (!mayMove || cluster.machinesOf(unit.name).size > 1) return
+      if (!mayMove || unit.rules.fencing === 'stop' || cluster.machinesOf(unit.name).size > 1)
+        return
       if (!this.#retention.canStay(unit, state.machine.id) || !this.#canDisplace(unit, state))
         return
       const better = lessCrowdedMachine(unit, state, cluster)
@@ -409,7 +456,7 @@ class PlanBuilder {
     if (newHome !== undefined) {
       this.#consolidateGroup(group, newHome)
       yield* this.#removeAllBroken()
-    }
+    } else if (needsNewHome(unit, this.#cluster)) this.#displaceGroup(unit, group)
     if (hasHome()) return yield* this.#placeOne(unit)
     if (this.#waitsForFencedMember(unit, group)) {
       this.#unplaced.set(unit.name, { oldCopy: 1 })
@@ -464,7 +511,7 @@ class PlanBuilder {
     const [oldMachine, ...others] = this.#cluster.oldCopies.machinesOf(unit.name)
     const stopsFirst =
       oldMachine !== undefined && others.length === 0 && this.#mayStopFirst(unit, oldMachine)
-    if (oldMachine !== undefined && !stopsFirst) {
+    if ((oldMachine !== undefined && !stopsFirst) || this.#fencedInDrain.has(unit.name)) {
       this.#unplaced.set(unit.name, { oldCopy: 1 })
       return false
     }
@@ -475,10 +522,16 @@ class PlanBuilder {
       this.#unplaced.set(unit.name, yield* this.#obstacleCache.countsFor(unit))
       return false
     }
+    if (stopsFirst && this.#waitsForPeer(unit, best.machine.id)) {
+      this.#unplaced.set(unit.name, { peerElsewhere: 1 })
+      return false
+    }
     this.#unplaced.delete(unit.name)
     // For a unit that must never run twice, this plan only stops the old copy. A later plan places its replacement, and
     // preempts other units if necessary. For all other units the replacement comes first.
     if (!stopsFirst) this.#place(unit, best)
+    else if (!this.#cluster.machinesOf(unit.name).has(oldMachine))
+      this.#removeDisplaced(unit.name, oldMachine)
     else {
       this.#unplace(unit, oldMachine, { kind: this.#retention.removalReason(unit, oldMachine) })
       // The dependents of the unit cannot stay there without it.
@@ -487,11 +540,20 @@ class PlanBuilder {
     return true
   }
 
+  /** A fenced unit stops only when its peers have started. It does not wait for their health, which may depend on it. */
+  #waitsForPeer(unit: SchedulerUnit, destination: MachineId): boolean {
+    return this.#retention
+      .peersOnTheirWay(unit, destination)
+      .some(({ name }) => !this.#input.startedPlacements?.has(`${destination}/${name}`))
+  }
+
   /**
-   * Whether the unit may stop now on the machine that it has to leave: the drain deadline has passed, or
+   * Whether the unit may stop now on the machine that it has to leave: it is displaced, the drain deadline has passed, or
    * enough instances of its template run without it.
    */
   #mayStopFirst(unit: SchedulerUnit, machine: MachineId): boolean {
+    if (this.#cluster.displacedPlacements.has({ unit: unit.name, machine }))
+      return this.#retention.statusOf(machine) === 'ready'
     const isThere = this.#cluster.machinesOf(unit.name).has(machine)
     const mode = this.#retention.leaveMode(unit, machine)
     return isThere && mode !== 'none' && (mode === 'now' || this.#availability.canSpare(unit))
@@ -566,13 +628,15 @@ class PlanBuilder {
       this.#decisions.push({ kind: 'move', unit: unit.name, from, machine, keepsOldPlacement })
     }
     this.#cluster.place(unit, state)
+    if (unit.rules.fencing === 'stop' && state.machine.drain !== 'none')
+      this.#fencedInDrain.add(unit.name)
     this.#availability.recordPlaced(unit, machine)
     // Units that followed a replaced unit leave with it.
     if (unit.rules.replaces.length > 0) runWithoutYielding(this.#removeAllBroken())
   }
 
   /**
-   * Takes the unit off a machine that is no longer allowed to run it. In a rolling update, its old container keeps
+   * Takes the unit off a machine that is no longer allowed to run it. If possible, its old container keeps
    * running.
    */
   #evict(unit: SchedulerUnit, state: MachineState, obstacle: Obstacle): void {
@@ -590,13 +654,16 @@ class PlanBuilder {
   }
 
   /**
-   * Whether the old container can keep running until the rolling update replaces it. False if other units follow this
+   * Whether the old container can keep running until it is replaced. False if other units follow this
    * unit (`MachineOf=`), because they cannot stay behind with the old container.
    */
-  #canDisplace({ name }: SchedulerUnit, { machine }: MachineState): boolean {
-    const { changedPlacements, colocatedDependents } = this.#cluster
-    if (changedPlacements.get(`${machine.id}/${name}`)?.isRollingUpdate !== true) return false
-    return [...colocatedDependents.dependentsOf(name)].length === 0
+  #canDisplace(unit: SchedulerUnit, { machine }: MachineState): boolean {
+    const changed = this.#cluster.changedPlacements.get(`${machine.id}/${unit.name}`)
+    return changed?.isDisplaceable === true && !this.#isFollowed(unit)
+  }
+
+  #isFollowed({ name }: SchedulerUnit): boolean {
+    return [...this.#cluster.colocatedDependents.dependentsOf(name)].length > 0
   }
 
   #unplace(unit: SchedulerUnit, machine: MachineId, reason: UnplaceReason): void {

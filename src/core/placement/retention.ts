@@ -1,7 +1,8 @@
 /** Decides which placements of a unit stay and which are removed, while a plan is made. */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { drainFor } from './constraints/drain.ts'
-import { hasVolumes } from './constraints/group.ts'
+import { drainFor, isTiedByVolume } from './constraints/drain.ts'
+import { choosesHome, hasVolumes } from './constraints/group.ts'
+import { isUnsuitable } from './constraints/list.ts'
 import type { SchedulerState } from './scheduler-state.ts'
 import type { SchedulerUnit } from './types.ts'
 
@@ -24,7 +25,7 @@ export class Retention {
 
   /**
    * The placement to keep when the unit has to leave all its machines. Prefers a machine where the unit may wait for
-   * its replacement. Among those machines, prefers one where the unit is running.
+   * its replacement. Among those machines, prefers the one with its group's volume, and then one where it is running.
    */
   bestLeavingPlacement(
     unit: SchedulerUnit,
@@ -32,7 +33,17 @@ export class Retention {
   ): MachineId | undefined {
     const ready = machineIds.filter((id) => this.statusOf(id) === 'ready')
     const waiting = ready.filter((id) => this.leaveMode(unit, id) !== 'now')
-    return this.bestRunningPlacement(unit, waiting) ?? waiting[0] ?? ready[0] ?? machineIds[0]
+    const atVolume = waiting.find((id) => {
+      const machine = this.#cluster.machines.get(id)?.machine
+      return machine !== undefined && isTiedByVolume(unit, machine, this.#cluster)
+    })
+    return (
+      atVolume ??
+      this.bestRunningPlacement(unit, waiting) ??
+      waiting[0] ??
+      ready[0] ??
+      machineIds[0]
+    )
   }
 
   /**
@@ -67,7 +78,39 @@ export class Retention {
     const hasArrived =
       this.isRunning(unit, destination) &&
       this.#companionsOf(unit).every((other) => this.#hasArrived(other, destination))
-    return hasArrived ? undefined : this.#awaitsReplacementOn(unit, machineIds)
+    const old = this.#awaitsReplacementOn(unit, machineIds)
+    return old !== undefined && (!hasArrived || this.#hasProtectedFollower(unit, old))
+      ? old
+      : undefined
+  }
+
+  /** Fenced followers with `MinAvailable=` leave one after the other. Without their peer, all would stop at once. */
+  #hasProtectedFollower({ name }: SchedulerUnit, machine: MachineId): boolean {
+    const units = this.#cluster.machines.get(machine)?.units
+    return [...this.#cluster.colocatedDependents.dependentsOf(name)].some((each) => {
+      const follower = units?.get(each)
+      if (follower?.rules.fencing !== 'stop' || follower.rules.minAvailable === 0) return false
+      return this.#cluster.needsMachine(follower)
+    })
+  }
+
+  /** The units that this one follows, and that still serve on their old machine in place of `destination`. */
+  peersOnTheirWay(unit: SchedulerUnit, destination: MachineId): SchedulerUnit[] {
+    if (unit.rules.machineOf.length === 0) return []
+    return this.#companionsOf(unit).filter((peer) => !this.#hasArrived(peer, destination))
+  }
+
+  /** Whether the replacement of a displaced unit runs. The displaced units of a group leave together. */
+  hasTakenOver(unit: SchedulerUnit): boolean {
+    return [unit, ...this.#companionsOf(unit)].every((each) => {
+      const stages = this.#cluster.displacedPlacements.stagesOf(each)
+      if (stages.includes('replacing')) return false
+      if (!stages.includes('unchanged')) return true
+      return this.#cluster
+        .machinesOf(each.name)
+        .values()
+        .some((id) => this.isRunning(each, id))
+    })
   }
 
   /** The members of the unit's group, or the units that it follows, directly or through other units. */
@@ -119,6 +162,8 @@ export class Retention {
       // Each score only breaks ties left by the previous ones. The highest wins.
       const scores = [
         unchanged.filter(hasVolumes).length,
+        -members.filter((unit) => choosesHome(unit) && isUnsuitable(unit, id, this.#cluster))
+          .length,
         -members.filter(({ name }) => movingPlacements.has(name, id)).length,
         units.filter((unit) => this.isRunning(unit, id)).length,
         unchanged.length,

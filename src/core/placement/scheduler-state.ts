@@ -302,8 +302,8 @@ export class SchedulerState implements SchedulerView {
     }
     this.stoppingPlacements.delete(key)
     this.displacedPlacements.delete(placement)
-    const { isRollingUpdate = false, mayMove = false } = placement
-    const update = { isRollingUpdate, mayMove }
+    const { isDisplaceable = false, mayMove = false } = placement
+    const update = { isDisplaceable, mayMove }
     if (previousNeeds === undefined) this.changedPlacements.delete(key)
     else this.changedPlacements.set(key, { unit: name, machine, previousNeeds, ...update })
     const wasMoving = this.movingPlacements.has(name, machine)

@@ -10,6 +10,7 @@ import { Explainer, type MachineReason } from './explain.ts'
 import { lacksCapacity } from './constraints/capacity.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'
 import type { ReplacesRelation } from './constraints/replaces.ts'
+import { needsNewHome } from './search.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
 import type {
   SchedulerLeavingUnit,
@@ -75,7 +76,8 @@ export class Scheduler {
    * The placements for which the next plan needs to know whether the unit runs, or has stopped:
    * - placements of units that are on several machines, except global units
    * - placements of units that have to stop before they start elsewhere
-   * - displaced placements
+   * - displaced placements, and their replacements
+   * - placements of groups that need another machine
    * - placements of units with `MinAvailable=`, while a unit moves or needs capacity
    */
   placementsToCheck(): readonly PlacementRef[] {
@@ -84,12 +86,25 @@ export class Scheduler {
       hasDrainsOrMoves || unitSets.needingMachine.some((unit) => this.#mayLackCapacity(unit))
     const units = new Set([
       ...unitSets.onSeveralMachines,
+      ...[...this.#cluster.displacedPlacements].flatMap(
+        ({ unit }) => this.#cluster.unit(unit) ?? [],
+      ),
+      ...this.#unitsNeedingNewHome(),
       ...(mayFreeCapacity ? unitSets.withMinAvailable : []),
     ])
     const placements = [...units].flatMap(({ name }) =>
       [...this.#cluster.machinesOf(name)].map((machine) => ({ unit: name, machine })),
     )
     return [...placements, ...stoppingPlacements.values(), ...this.#cluster.displacedPlacements]
+  }
+
+  #unitsNeedingNewHome(): readonly SchedulerUnit[] {
+    const cluster = this.#cluster
+    return cluster.groups.incomplete.flatMap((members) =>
+      members.some((unit) => cluster.needsMachine(unit) && needsNewHome(unit, cluster))
+        ? members
+        : [],
+    )
   }
 
   /** False when the last plan has found that more capacity would not help the unit. */
@@ -109,7 +124,8 @@ export class Scheduler {
     const isReplacementAwaited = onSeveralMachines.some(({ name }) =>
       [...this.machinesOf(name)].some(isReady),
     )
-    if (!this.#cluster.displacedPlacements.isEmpty) return true
+    if (!this.#cluster.displacedPlacements.isEmpty || this.#unitsNeedingNewHome().length > 0)
+      return true
     return stoppingPlacements.size > 0 || movingPlacements.size > 0 || isReplacementAwaited
   }
 

@@ -5,8 +5,9 @@
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
-import { drainingMachinesFor } from './constraints/group.ts'
-import { obstacleForWholeGroup } from './constraints/list.ts'
+import { isTiedByVolume } from './constraints/drain.ts'
+import { choosesHome, drainingMachinesFor } from './constraints/group.ts'
+import { isUnsuitable, obstacleForWholeGroup } from './constraints/list.ts'
 import { BitSet } from './index/bit-set.ts'
 import { rankingFor, acceptsFirstFit } from './ranking.ts'
 import type { MachineState } from './scheduler-view.ts'
@@ -98,12 +99,29 @@ export function newHomeAtVolume(group: string, cluster: SchedulerState): Machine
       .toSorted(rankingFor(unit, cluster))
       .find(
         (state) =>
-          !state.units.has(unit.name) && obstacleForWholeGroup(unit, state, cluster) === undefined,
+          (!state.units.has(unit.name) || isTiedByVolume(unit, state.machine, cluster)) &&
+          obstacleForWholeGroup(unit, state, cluster) === undefined,
       )
     if (found !== undefined) return found.machine.id
   }
   return undefined
 }
+
+/** Whether a waiting unit can run only if its whole group moves. */
+export function needsNewHome(unit: SchedulerUnit, cluster: SchedulerState): boolean {
+  if (unit.rules.group === undefined || !choosesHome(unit)) return false
+  const homes = cluster.groups.homesOf(unit.rules.group)
+  return homes.length > 0 && homes.every((id) => isUnsuitable(unit, id, cluster))
+}
+
+/** The best machine that may run the unit with all of its group, wherever the group is now. */
+export const bestHomeFor = (unit: SchedulerUnit, cluster: SchedulerState): MachineId | undefined =>
+  bestMachineFor(
+    { ...unit, rules: { ...unit.rules, group: undefined } },
+    cluster,
+    (state) =>
+      !state.units.has(unit.name) && obstacleForWholeGroup(unit, state, cluster) === undefined,
+  )?.machine.id
 
 /** For a full id: that machine, even if it does not exist. For a short id: all machines that it matches. */
 function idsOf(requested: string, { machines }: SchedulerState): Iterable<MachineId> {

@@ -65,6 +65,8 @@ export interface SchedulerUnit {
   readonly needs: Needs
   /** The unit runs a part of a batch job. It ends by itself, and a move discards its work. */
   readonly isJobInstance?: true
+  /** The container of `compose run`. */
+  readonly isOneOff?: true
   /** The machines that the unit's job excludes; see `constraints/job-exclusion.ts`. */
   readonly excludedByJob?: readonly MachineId[]
   /** Set if the unit was in a crash loop recently, or is a job instance whose previous attempt has failed. */
@@ -83,18 +85,19 @@ export interface ChangedPlacement {
   readonly machine: MachineId
   /** The needs with which the unit was placed, before its file changed. */
   readonly previousNeeds: Needs
-  readonly isRollingUpdate: boolean
+  readonly isDisplaceable: boolean
   readonly mayMove: boolean
 }
 
 /**
- * A placement is *displaced* when a rolling update must move its unit to another machine (`displaced.ts`). Its stages:
+ * A placement is *displaced* when its machine may no longer run its unit (`displaced.ts`). Its stages:
  * - `begun`: the unit gets no other machine yet, because the old container's reservation is not recorded.
  * - `replacing`: the unit may be placed on another machine.
+ * - `unchanged`: likewise, but the container has the unit's current file. It runs until its replacement does.
  * - `replaced`: the new container has taken over.
  * - `stopped`: the old container has ended before the new one took over.
  */
-export type Displacement = 'begun' | 'replacing' | 'replaced' | 'stopped'
+export type Displacement = 'begun' | 'replacing' | 'unchanged' | 'replaced' | 'stopped'
 
 export interface SchedulerPlacement {
   readonly unit: UnitName
@@ -106,18 +109,22 @@ export interface SchedulerPlacement {
   readonly isRunning?: boolean
   /** The unit is not running on this machine, because its image is missing or it keeps failing. */
   readonly isDown?: boolean
+  /** The machine has started the unit, which has not failed for good, or waits only for another unit to do so. */
+  readonly hasStarted?: boolean
+  /** The container can be displaced, and has no volume, not even one that only its image declares. */
+  readonly isPortable?: boolean
   /**
    * The unit is being moved, although its machine is not being drained. It leaves once its replacement is
    * running.
    */
   readonly isMoving?: boolean
   /**
-   * The needs with which the unit was placed, if its file has changed since. Any additional needs of the new file are
-   * checked as for a new unit. Undefined if the file is the same.
+   * The needs with which the unit was placed, if its file has changed since, or its machine has lost a label that it
+   * needs. Any additional needs of the new file are checked as for a new unit.
    */
   readonly previousNeeds?: Needs
-  /** The new file is part of a rolling update. Set only if `previousNeeds` is set. */
-  readonly isRollingUpdate?: true
+  /** The container can keep running if the unit must leave. Set only if `previousNeeds` is set. */
+  readonly isDisplaceable?: true
   /** The rolling update may move the unit to spread its service (`crowding.ts`). */
   readonly mayMove?: true
   readonly displaced?: Displacement

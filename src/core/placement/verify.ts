@@ -124,6 +124,7 @@ function* placementViolations(
       leaving: [],
       isVolumeElsewhere: () => false,
       isVolumeHere: () => false,
+      volumesOfGroup: () => [],
     }
     for (const unit of machineUnits) {
       violations.push(...violationsAt(contents, unit, { isNew: false }))
@@ -187,6 +188,7 @@ function* planViolations(
       leaving: leaving.othersOn(unit, machine.id),
       isVolumeElsewhere: (volume) => volumes.isElsewhere(volume, machine.id),
       isVolumeHere: (volume) => volumes.machinesOf(volume).has(machine.id),
+      volumesOfGroup: (group) => groups.volumesOf(group),
       group: groups.contentsFor(unit, (volume) => volumes.isElsewhere(volume, machine.id)),
     }
     violations.push(...violationsAt(contents, unit, { isNew: true }))
@@ -216,9 +218,16 @@ export function* afterPlanYielding(
         placements.set(keyOf(unit, machine), { unit, machine, fence })
         break
       }
-      case 'displace':
-        placements.set(keyOf(unit, machine), { unit, machine, displaced: 'begun' })
+      case 'displace': {
+        const fence = placements.get(keyOf(unit, machine))?.fence
+        placements.set(keyOf(unit, machine), {
+          unit,
+          machine,
+          displaced: 'begun',
+          ...(fence && { fence }),
+        })
         break
+      }
       case 'move':
         if (decision.keepsOldPlacement) {
           const from = decision.from
@@ -273,7 +282,8 @@ function* checkOldCopies(
   const violations: Violation[] = []
   yield* forEachYielding(decisions, (decision) => {
     const { kind, unit } = decision
-    if (kind === 'stopFirst') return
+    // Both keep the placement with its fence, so its copy still counts.
+    if (kind === 'stopFirst' || kind === 'displace') return
     const machine = kind === 'move' ? decision.from : decision.machine
     const oldCopyMachines = copies.machinesOf(unit)
     const isRefused = kind === 'unplace' ? oldCopyMachines.has(machine) : oldCopyMachines.size > 0
@@ -418,17 +428,19 @@ class GroupLocations {
     this.#staysOn.get(unit)?.delete(machine)
   }
 
+  volumesOf(group: string): string[] {
+    return (this.#members.get(group) ?? []).flatMap(({ needs }) => needs.volumes ?? [])
+  }
+
   contentsFor(
     { rules: { group } }: SchedulerUnit,
     isVolumeElsewhere: (volume: string) => boolean,
   ): GroupContents | undefined {
     if (group === undefined) return undefined
     const members = this.#members.get(group) ?? []
-    const volumes = members.flatMap(({ needs }) => needs.volumes ?? [])
     return {
       homes: new Set(members.flatMap(({ name }) => [...(this.#staysOn.get(name) ?? [])])),
-      volumes,
-      volumeElsewhere: volumes.find(
+      volumeElsewhere: this.volumesOf(group).find(
         (volume) => this.recordedVolumes.has(volume) && isVolumeElsewhere(volume),
       ),
     }

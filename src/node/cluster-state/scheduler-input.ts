@@ -10,6 +10,7 @@ import { Pairs } from '../../base/collections/pairs.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
+import { isDisplacedByLabels } from '../../core/placement/displaced.ts'
 import type {
   Displacement,
   SchedulerLeavingUnit,
@@ -35,7 +36,7 @@ import {
   toSchedulerPlacement,
   withHistory,
 } from './scheduler-items.ts'
-import { movesInTurn, needsImageCheck, schedulerUnitOf } from './unit-files.ts'
+import { isDisplaceable, needsImageCheck, schedulerUnitOf } from './unit-files.ts'
 
 /** Finds the records that affect placement. */
 export interface RecordLookup {
@@ -62,8 +63,7 @@ export interface LeaderKnowledge {
    */
   isStuck(placement: PlacementRecord): boolean
   /**
-   * The stage that a displaced placement's move has reached, according to the unit's turn and state. A
-   * placement is displaced when the unit's new file rules out its current machine.
+   * The stage that a displaced placement's move has reached, according to the unit's turn and state.
    */
   displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
@@ -307,19 +307,28 @@ export class SchedulerInput {
         unit: name,
         machine,
         displaced: this.#leader?.displacementOf(placement) ?? 'replacing',
+        ...(placement.fence && { fence: { isLeaving: false, hasStopped: false } }),
       }
     }
     const usesFencing = unit?.rules.fencing === 'stop'
     const isFenced = usesFencing || placement.fence !== undefined
+    // Without a leader, a plan is a preview, which shows where the units end up.
+    const canBeDisplaced = this.#leader !== undefined && this.canBeDisplaced(placement)
     return toSchedulerPlacement(placement, {
       unitRecord: unit && record,
       usesFencing,
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
-      // Without a leader, a plan is a preview, which shows where the units end up.
-      isRollingUpdate: this.#leader !== undefined && this.#canBeDisplaced(placement),
+      isDisplaceable: canBeDisplaced,
+      lacksLabel: canBeDisplaced && this.#lacksLabel(placement),
       wallMs,
     })
+  }
+
+  #lacksLabel(placement: PlacementRecord): boolean {
+    const unit = this.#units.get(placement.unit)
+    const machine = this.#machines.get(placement.machine)
+    return unit !== undefined && machine !== undefined && isDisplacedByLabels(unit, machine)
   }
 
   /**
@@ -329,16 +338,21 @@ export class SchedulerInput {
   isDisplaced(placement: PlacementRecord): boolean {
     if (placement.displaced === undefined) return false
     return (
-      this.#records.unit(placement.unit)?.hash === placement.hash && this.#canBeDisplaced(placement)
+      this.#records.unit(placement.unit)?.hash === placement.hash && this.canBeDisplaced(placement)
     )
   }
 
   /** Whether the placement's container could keep running until its replacement on another machine takes over. */
-  #canBeDisplaced({ unit, machine: id, fence }: PlacementRecord): boolean {
-    const record = this.#records.unit(unit)
+  canBeDisplaced({ unit: name, machine: id, fence }: PlacementRecord): boolean {
+    const record = this.#records.unit(name)
+    const unit = this.#units.get(name)
     const machine = this.#machines.get(id)
-    if (record === undefined || fence !== undefined || !movesInTurn(record)) return false
-    return this.#units.has(unit) && machine?.status === 'ready' && machine.drain !== 'now'
+    // A unit whose volume is locked is not wanted, and must stop.
+    if (record === undefined || unit?.wanted !== true || !isDisplaceable(record)) return false
+    // The placement's fence must be that of the running container, and must suit the new file.
+    if (fence?.leaving || fence?.changed) return false
+    if ((fence !== undefined) !== (unit.rules.fencing === 'stop')) return false
+    return machine?.status === 'ready' && machine.drain !== 'now'
   }
 
   /**
@@ -359,7 +373,7 @@ export class SchedulerInput {
 
   /**
    * A snapshot of everything that `decisions` touch, for the plan verifier. It is made from the records and
-   * not from the scheduler's own state. The affected units are the units in the decisions, the other units of their
+   * not from the scheduler's own state. The affected units are the units in the decisions and their peers, the rest of their
    * groups, and all units that share a volume with any of them. The snapshot covers the machines in the decisions,
    * the machines of the affected units, and everything on these machines.
    */
@@ -367,17 +381,12 @@ export class SchedulerInput {
     const unitNames = new Set<string>()
     const machineIds = new Set<string>()
     const volumeNames = new Set<string>()
-    const groups = new Set<string>()
     yield* forEachYielding(decisions, (decision) => {
       unitNames.add(decision.unit)
       machineIds.add(decision.machine)
       if (decision.kind === 'move') machineIds.add(decision.from)
-      const group = this.#units.get(decision.unit)?.rules.group
-      if (group !== undefined) groups.add(group)
     })
-    yield* forEachYielding(groups, (group) => {
-      for (const member of this.#groupMembers.secondsOf(group)) unitNames.add(member)
-    })
+    yield* this.#addCompanions(unitNames)
     yield* forEachYielding(unitNames, (name) => {
       for (const volume of this.#units.get(name)?.needs.volumes ?? []) volumeNames.add(volume)
     })
@@ -412,6 +421,20 @@ export class SchedulerInput {
       ),
     }
   }
+
+  /** Adds the units that these follow, and the other units of all their groups. */
+  *#addCompanions(names: Set<string>): Generator<undefined> {
+    const groups = new Set<string>()
+    // The loop also visits the peers that it adds.
+    yield* forEachYielding(names, (name) => {
+      const rules = this.#units.get(name)?.rules
+      for (const peer of rules?.machineOf ?? []) names.add(peer)
+      if (rules?.group !== undefined) groups.add(rules.group)
+    })
+    yield* forEachYielding(groups, (group) => {
+      for (const member of this.#groupMembers.secondsOf(group)) names.add(member)
+    })
+  }
 }
 
 function pushIfDefined<T>(items: T[], item: T | undefined): void {
@@ -427,6 +450,7 @@ const isSameUnit = (a: SchedulerUnit | undefined, b: SchedulerUnit | undefined):
   a?.lockedVolume === b?.lockedVolume &&
   a?.endedOnMachine === b?.endedOnMachine &&
   a?.isJobInstance === b?.isJobInstance &&
+  a?.isOneOff === b?.isOneOff &&
   isSame(a?.rules, b?.rules) &&
   isSame(a?.needs, b?.needs) &&
   isSame(a?.excludedByJob, b?.excludedByJob) &&

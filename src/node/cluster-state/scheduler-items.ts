@@ -26,8 +26,10 @@ export interface PlacementContext {
    * it.
    */
   readonly isStuck: boolean
-  /** See `SchedulerPlacement.isRollingUpdate`. */
-  readonly isRollingUpdate: boolean
+  /** See `SchedulerPlacement.isDisplaceable`. */
+  readonly isDisplaceable: boolean
+  /** See `isDisplacedByLabels`. */
+  readonly lacksLabel: boolean
   readonly wallMs: number
 }
 
@@ -42,15 +44,26 @@ export function toSchedulerPlacement(
     displaced,
     ended: endedInPlacement,
   }: PlacementRecord,
-  { unitRecord, usesFencing, hasStopped, isStuck, isRollingUpdate, wallMs }: PlacementContext,
+  {
+    unitRecord,
+    usesFencing,
+    hasStopped,
+    isStuck,
+    isDisplaceable,
+    lacksLabel,
+    wallMs,
+  }: PlacementContext,
 ): SchedulerPlacement {
   // The placement still records that the unit has ended, but an operator has started the unit again. An ended
   // unit reserves nothing, so the unit needs capacity again.
   const isStartedAgain = endedInPlacement !== undefined && unitRecord?.ended === undefined
   const hasChanged =
     unitRecord !== undefined &&
-    (pointerOn(unitRecord, machine).hash !== hash || isStartedAgain || displaced === true)
-  const mayMove = isRollingUpdate && unitRecord?.turn?.mayMove === true && unitRecord.hash !== hash
+    (pointerOn(unitRecord, machine).hash !== hash ||
+      isStartedAgain ||
+      displaced === true ||
+      lacksLabel)
+  const mayMove = isDisplaceable && unitRecord?.turn?.mayMove === true && unitRecord.hash !== hash
   const shouldMove = isStuck || (moving !== undefined && moving.untilMs > wallMs)
   const isMoving = shouldMove && unitRecord?.ended === undefined
   const placement = {
@@ -58,7 +71,7 @@ export function toSchedulerPlacement(
     machine: machineId(machine),
     ...(isMoving && { isMoving }),
     ...(hasChanged && { previousNeeds: needs ?? noNeeds }),
-    ...(hasChanged && isRollingUpdate && { isRollingUpdate }),
+    ...(hasChanged && isDisplaceable && { isDisplaceable }),
     ...(mayMove && { mayMove }),
   }
   if (fence === undefined && !usesFencing) return placement

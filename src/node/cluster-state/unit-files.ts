@@ -243,20 +243,21 @@ export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined
 
 /**
- * Whether the old container keeps running when a new file forces the unit off its machine
- * (`core/placement/displaced.ts`). This requires a rolling update, that two copies of the unit may run at once, and that
- * the unit can move without other units.
+ * Whether the container keeps running when its machine may no longer run the unit (`core/placement/displaced.ts`). A
+ * plain unit leaves at once, as in fleet.
  */
+export function isDisplaceable(unit: UnitRecord): boolean {
+  const { update, rules, project, job, isOneOff } = unitFileOf(unit)
+  if (rules === undefined || (update ?? rules.group ?? project) === undefined) return false
+  if (rules.global || rules.needsSystemd || rules.machineOf.length > 0) return false
+  return job === undefined && !isOneOff && unit.desired === 'launched' && unit.ended === undefined
+}
+
+/** Whether a rolling update can move the unit without other units, and run two copies of it meanwhile. */
 export function movesInTurn(unit: UnitRecord): boolean {
   const { update, rules } = unitFileOf(unit)
   if (update === undefined || rules === undefined) return false
-  const movesAlone = !rules.global && rules.group === undefined && rules.machineOf.length === 0
-  return (
-    movesAlone &&
-    rules.fencing !== 'stop' &&
-    unit.desired === 'launched' &&
-    unit.ended === undefined
-  )
+  return rules.group === undefined && rules.fencing !== 'stop' && isDisplaceable(unit)
 }
 
 /** See `pinnableImageOf`. The file is parsed under the name of its service, so the image does not depend on an instance. */
@@ -278,7 +279,7 @@ export function forgetUnitFile(name: string): void {
  * understand.
  */
 export function schedulerUnitOf(record: UnitRecord): SchedulerUnit | undefined {
-  const { needs, rules, job } = unitFileOf(record)
+  const { needs, rules, job, isOneOff } = unitFileOf(record)
   const parsed = parseUnitName(record.name)
   if (rules === undefined || !parsed.ok || parsed.name.kind === 'template') return undefined
   const { imageArchitectures: architectures } = record
@@ -287,6 +288,7 @@ export function schedulerUnitOf(record: UnitRecord): SchedulerUnit | undefined {
     wanted: record.desired !== 'inactive',
     needs,
     rules: architectures === undefined ? rules : { architectures, ...rules },
+    ...(isOneOff && { isOneOff }),
   }
   return job === undefined ? unit : { ...unit, isJobInstance: true }
 }

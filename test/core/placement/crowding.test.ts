@@ -18,7 +18,7 @@ interface Options {
 function leaving(where: readonly number[], options: Options = {}): number[] {
   const { rules = { spread: [eachMachine] }, machines = threeMachines, inTurn = Infinity } = options
   const units = where.map((_, at) => unit(`web@${at}.service`, rules, true, options.needs))
-  const update = { previousNeeds: noNeeds, isRollingUpdate: true, mayMove: true } as const
+  const update = { previousNeeds: noNeeds, isDisplaceable: true, mayMove: true } as const
   const placements = units.map(({ name }, at) => ({
     unit: name,
     machine: id(where[at]!),

@@ -1,6 +1,7 @@
 /** A rolling update gives a unit a new file that excludes its current machine. Here, `web` now needs machine 2. */
 import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
+import { isDisplacedByLabels } from '../../../src/core/placement/displaced.ts'
 import { Explainer } from '../../../src/core/placement/explain.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Displacement, SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
@@ -21,7 +22,7 @@ function decisionsOf(changes: Partial<Snapshot>): string[] {
 }
 
 t.test('only a rolling update displaces a placement', async (t) => {
-  const placements = [{ ...changed, isRollingUpdate: true } as const]
+  const placements = [{ ...changed, isDisplaceable: true } as const]
   t.same(decisionsOf({ placements }), ['displace web@1.service 1'])
   t.same(decisionsOf({ placements: [changed] }), [
     'unplace web@1.service 1',
@@ -31,7 +32,7 @@ t.test('only a rolling update displaces a placement', async (t) => {
 
 t.test('a unit with a follower is not displaced, but leaves at once', async (t) => {
   const follower = unit('log.service', { machineOf: [web.name] })
-  const placements = [{ ...changed, isRollingUpdate: true } as const, on(1, follower)]
+  const placements = [{ ...changed, isDisplaceable: true } as const, on(1, follower)]
   t.equal(decisionsOf({ units: [web, follower], placements })[0], 'unplace web@1.service 1')
 })
 
@@ -83,4 +84,11 @@ t.test('a unit preempts others instead of waiting for a displaced container', as
   t.same(at('begun'), ['unplace batch.service 2', 'place urgent.service 2'])
   t.ok(at('replacing').includes('place urgent.service 2'))
   t.notOk(at('stopped').includes('place urgent.service 2'), 'the capacity will soon be free')
+})
+
+t.test('no container waits on a machine that has lost a restricted label', async (t) => {
+  const waits = (key: string) =>
+    isDisplacedByLabels(unit('a.service', { metadata: { [key]: ['a'] } }), machine(1))
+  t.ok(waits('zone'))
+  t.notOk(waits('restricted.zone'))
 })

@@ -34,7 +34,8 @@ class SchedulerInput {
     for (const each of changes.volumes ?? []) this.#volumes.set(JSON.stringify(each), each)
   }
 
-  snapshot({ runStates, downPlacements, movesMax, decisionsMax }: PlanInput): Snapshot {
+  snapshot(input: PlanInput): Snapshot {
+    const { runStates, downPlacements, movesMax, decisionsMax } = input
     return {
       machines: [...this.#machines.values()],
       units: [...this.#units.values()],
@@ -44,6 +45,8 @@ class SchedulerInput {
           ...placement,
           ...(isRunning !== undefined && { isRunning }),
           ...(downPlacements?.has(place) === true && { isDown: true }),
+          ...(input.startedPlacements?.has(place) === true && { hasStarted: true }),
+          ...(input.portablePlacements?.has(place) === true && { isPortable: true }),
         }
       }),
       leaving: [...this.#leaving.values()],

@@ -91,6 +91,22 @@ t.test('a project on one machine waits for the answers about all of its images',
   t.same(counts(), [0, 0, 2])
 })
 
+t.test('a project on one machine moves to another architecture, or keeps running', async (t) => {
+  const { cluster, engines, up, counts } = await start(t, 'arm64')
+  const plain = (image: string) => ({ image, stop_grace_period: '1s' })
+  await up({ a: plain('amd64:1'), b: plain('both:1') }, '')
+  await up({ a: plain('arm64:1'), b: plain('both:1') }, '')
+  await cluster.runFor(3000)
+  t.same(counts(), [0, 0, 2])
+  const b = { ...plain('both:1'), volumes: ['/data'] }
+  await up({ a: plain('arm64:1'), b }, '')
+  const ids = () => engines.flatMap(({ running }) => running.map(({ id }) => id))
+  const before = ids()
+  await up({ a: plain('amd64:1'), b }, '', 3)
+  await cluster.runFor(3000)
+  t.same(ids(), before, 'an anonymous volume would be lost')
+})
+
 t.test('a unit waits if its hook needs another architecture than its image', async (t) => {
   const { up, counts } = await start(t, 'arm64')
   const web = { image: 'arm64:1', pre_start: [{ image: 'amd64:1', command: 'true' }] }

@@ -96,6 +96,8 @@ export interface MachineContents {
   readonly isVolumeElsewhere: (volume: string) => boolean
   /** Whether the volume exists on this machine. Always false unless the unit is newly placed. */
   readonly isVolumeHere: (volume: string) => boolean
+  /** Empty unless the unit is newly placed. */
+  readonly volumesOfGroup: (group: string) => readonly string[]
   /** The unit's group just before the unit is placed. Undefined unless a unit with `Group=` is newly placed. */
   readonly group?: GroupContents | undefined
 }
@@ -103,7 +105,6 @@ export interface MachineContents {
 export interface GroupContents {
   /** The machines on which units of the group can stay. Units that have ended do not count. */
   readonly homes: ReadonlySet<MachineId>
-  readonly volumes: readonly string[]
   /** One of the group's volumes that exists only on other machines. */
   readonly volumeElsewhere: string | undefined
 }

@@ -1,7 +1,7 @@
 /**
  * No unit is placed on a machine that is being drained, unless a volume ties it to that machine: the drain would let
- * such a unit stay, so it may also start there, for example after a backup. `drainFor` says when the machine's existing
- * units leave.
+ * such a unit stay, so it may also start there, for example after a backup. So may the follower of a unit whose
+ * replacement has failed. `drainFor` says when the machine's existing units leave.
  */
 import type { UnitName } from '../../../base/ids.ts'
 import type { MachineState, SchedulerView } from '../scheduler-view.ts'
@@ -20,7 +20,7 @@ export const drain: Constraint<{ readonly kind: 'draining' }> = {
   findViolation(unit, contents) {
     if (contents.machine.drain === 'none') return undefined
     const mayStart = isBeforeDeadline(contents.machine) && !unit.rules.global && !unit.isJobInstance
-    return mayStart && needsVolumeIn(unit, contents) ? undefined : 'the machine is being drained'
+    return mayStart && isTiedIn(unit, contents) ? undefined : 'the machine is being drained'
   },
 }
 
@@ -37,14 +37,6 @@ export function mayStartInDrain(
   if (unit.bringsVolumes) return true
   for (const id of cluster.machinesOf(unit.name))
     if (cluster.machines.get(id)?.machine.status === 'ready') return false
-  const { group } = unit.rules
-  const members =
-    group === undefined
-      ? []
-      : [...cluster.groups.membersOf(group), ...cluster.groups.unloadedWithVolumes(group)]
-  // Without a record, the tie could end within the plan, when the volume's only user is removed.
-  const isOnlyHere = (volume: string): boolean =>
-    cluster.volumes.hasRecord(volume, machine.id) && cluster.volumes.holdersOf(volume).size === 1
   const followed = new Set([unit])
   for (const { rules } of followed) {
     for (const name of rules.machineOf) {
@@ -52,21 +44,43 @@ export function mayStartInDrain(
       if (peer !== undefined && !peer.rules.global) followed.add(peer)
     }
   }
-  return [...followed, ...members].some(({ needs }) => needs.volumes?.some(isOnlyHere))
+  return followed
+    .values()
+    .some((each) => isTiedByVolume(each, machine, cluster) || (each !== unit && isHeld(each)))
 }
 
-/** Whether the unit, its group or a unit that it follows has a volume on the machine. */
-function needsVolumeIn(
+const isHeld = ({ crashes }: SchedulerUnit): boolean => (crashes?.hold ?? 'none') !== 'none'
+
+/** Whether the unit or its group has a volume only on this draining machine, and may still use it there. */
+export function isTiedByVolume(
   unit: SchedulerUnit,
-  { units, group, isVolumeHere }: MachineContents,
+  machine: SchedulerMachine,
+  { groups, volumes }: SchedulerView,
+): boolean {
+  if (!isBeforeDeadline(machine)) return false
+  const { group } = unit.rules
+  const members =
+    group === undefined ? [] : [...groups.membersOf(group), ...groups.unloadedWithVolumes(group)]
+  // Without a record, the tie could end within the plan, when the volume's only user is removed.
+  const isOnlyHere = (volume: string): boolean =>
+    volumes.hasRecord(volume, machine.id) && volumes.holdersOf(volume).size === 1
+  return [unit, ...members].some(({ needs }) => needs.volumes?.some(isOnlyHere))
+}
+
+/** Whether the unit, a unit that it follows, or one of their groups cannot leave the machine. */
+function isTiedIn(
+  unit: SchedulerUnit,
+  { units, volumesOfGroup, isVolumeHere }: MachineContents,
 ): boolean {
   const followed = new Set([unit])
-  for (const { rules, needs } of followed) {
+  for (const { name, rules, needs, crashes } of followed) {
     if (needs.volumes?.some(isVolumeHere)) return true
+    if (rules.group !== undefined && volumesOfGroup(rules.group).some(isVolumeHere)) return true
+    if (name !== unit.name && crashes !== undefined && crashes.hold !== 'none') return true
     for (const other of units)
       if (rules.machineOf.includes(other.name) && !other.rules.global) followed.add(other)
   }
-  return group?.volumes.some(isVolumeHere) === true
+  return false
 }
 
 /**

@@ -133,7 +133,7 @@ export function wholeGroupObstacle(
     others.some((each) => each.name === name),
   )
   const cause = capacityObstacle(
-    { ...unit, needs: totalNeeds([unit, ...others]) },
+    { ...unit, needs: totalNeeds(state.units.has(unit.name) ? others : [unit, ...others]) },
     state,
     cluster,
     earlier,
@@ -148,6 +148,10 @@ const totalNeeds = (units: readonly SchedulerUnit[]): Needs => ({
 })
 
 export const hasVolumes = ({ needs }: SchedulerUnit): boolean => (needs.volumes?.length ?? 0) > 0
+
+/** A group does not move for a unit that has ended, or ends soon. */
+export const choosesHome = (unit: SchedulerUnit): boolean =>
+  unit.endedOnMachine === undefined && !unit.isJobInstance && !unit.isOneOff
 
 const byName = (a: SchedulerUnit, b: SchedulerUnit): number => (a.name < b.name ? -1 : 1)
 
@@ -173,6 +177,13 @@ export class Groups {
   /** Keyed by group: its unloaded units that have volumes. No map is empty. */
   readonly #unloaded = new Map<string, Map<UnitName, SchedulerUnit>>()
   readonly #changed = new Set<string>()
+  /** The group of each member whose `staysOn` is empty. */
+  readonly #waiting = new Map<UnitName, string>()
+
+  /** The members of each group in which a unit has no machine to stay on. */
+  get incomplete(): (readonly SchedulerUnit[])[] {
+    return Array.from(new Set(this.#waiting.values()), (name) => this.membersOf(name))
+  }
 
   /** Sorted by name. */
   unloadedWithVolumes(name: string): readonly SchedulerUnit[] {
@@ -227,6 +238,8 @@ export class Groups {
     const group: Group = this.#groups.get(name) ?? { members: new Map() }
     if (group.members.get(unit.name)?.unit !== unit) group.sortedUnits = undefined
     group.members.set(unit.name, { unit, staysOn })
+    if (staysOn.length === 0) this.#waiting.set(unit.name, name)
+    else this.#waiting.delete(unit.name)
     group.homes = undefined
     this.#groups.set(name, group)
     this.#changed.add(name)
@@ -234,6 +247,7 @@ export class Groups {
 
   delete({ name, rules }: SchedulerUnit): void {
     if (rules.group === undefined) return
+    this.#waiting.delete(name)
     const unloaded = this.#unloaded.get(rules.group)
     if (unloaded?.delete(name) === true && unloaded.size === 0) this.#unloaded.delete(rules.group)
     const group = this.#groups.get(rules.group)

@@ -121,6 +121,16 @@ export const obstacleForWholeGroup = (
   obstacleOf({ ...unit, rules: { ...unit.rules, group: undefined } }, state, cluster) ??
   wholeGroupObstacle(memberRules, unit, state, cluster)
 
+/** The rules that depend only on the machine itself, and not on its load or its health. */
+const machineRules = [machineId, machineMetadata, exclusions, architecture, systemd, devices]
+
+/** Whether waiting would not make the machine accept the unit. */
+export function isUnsuitable(unit: SchedulerUnit, id: MachineId, cluster: SchedulerView): boolean {
+  const state = cluster.machines.get(id)
+  const obstacle = state && firstObstacle(machineRules, unit, state, cluster)
+  return obstacle !== undefined && !isTemporary(obstacle)
+}
+
 function firstObstacle(
   checked: readonly AnyConstraint[],
   unit: SchedulerUnit,

@@ -152,7 +152,7 @@ export const placementSchema = Type.Object({
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**
-   * The file with `hash` runs on another machine. The agent keeps the old container, and starts no new one.
+   * The file with `hash` must run on another machine. The agent keeps the old container, and starts no new one.
    * `needs` are those of the old file.
    */
   displaced: Type.Optional(Type.Literal(true)),

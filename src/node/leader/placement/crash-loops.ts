@@ -27,6 +27,8 @@ import { UnitStateQueue } from '../units/state-queue.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 
 const eventTextMax = 1024
+/** This many followers fit into the transaction of their peer. The scheduler removes the others, which then lack it. */
+const followersMax = 128
 
 /** Returns the placements of `unit` on machines other than `machine`. */
 export type OtherPlacements = (unit: string, machine: string) => readonly Stored<PlacementRecord>[]
@@ -71,7 +73,7 @@ export class CrashLoops {
    * Records the failure and removes the placement. Does neither if another unit on the same machine names the failing
    * unit in `MachineOf=`. That other unit (a *follower*) keeps running, and the agent keeps trying to start the failing
    * unit. The exception is a failed replacement, which the agent does not start again. The replacement is removed
-   * together with its followers.
+   * together with its followers, which return to the old copy if they have left it.
    */
   async #handleCrashLoop(state: UnitStateRecord): Promise<void> {
     const { machine, unit, hash } = state
@@ -84,11 +86,8 @@ export class CrashLoops {
     // the failure twice.
     if (placement.value.fence?.leaving === true) return
     const followers = await this.#followersOf(machine, unit)
-    // Remove a follower only if it still has a placement on another machine. Otherwise it would stop, and it could not
-    // return to its old machine if that machine is being drained.
-    const mayStop = ({ value }: Stored<PlacementRecord>): boolean =>
-      state.final === true && this.#otherPlacements(value.unit, machine).length > 0
-    if (!followers.every(mayStop)) return
+    const isReplacement = state.final === true && this.#otherPlacements(unit, machine).length > 0
+    if (followers.length > 0 && !isReplacement) return
     const nowMs = clock.wallMs()
     const previousCrash = await readLocalRecord(store, crashes, unit)
     const kind = state.crashLoop ?? 'run'
@@ -100,7 +99,7 @@ export class CrashLoops {
       message: state.message,
     }
     const newCrash = afterCrash(unit, previousCrash?.value, failure, nowMs)
-    const leaving = [placement, ...followers]
+    const leaving = [placement, ...followers.slice(0, followersMax)]
     const removals = leaving.flatMap((each) => this.#removePlacement(each, nowMs))
     await store.transact({
       compare: [

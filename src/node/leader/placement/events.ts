@@ -109,7 +109,7 @@ export class PlacementEvents {
     const { reason } = decision
     const leaves = { message: `${unit} leaves ${name}: ${causeOfRemoval(reason)}`, unit, machine }
     if (decision.kind === 'displace') {
-      const message = `${unit} leaves ${name} in its update: ${causeOfRemoval(reason)}`
+      const message = `${unit} leaves ${name} when it is replaced: ${causeOfRemoval(reason)}`
       return { kind: 'unit.moving', severity: 'info', message, unit, machine }
     }
     if (reason.kind === 'preempted')

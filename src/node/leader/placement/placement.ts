@@ -467,13 +467,16 @@ export class PlacementController {
       current.map((each) => [placementKeyOf(each.placement.value), each.isInDesiredState]),
     )
     const startedMs = clock.monotonicMs()
-    const downPlacements = current
-      .filter(({ isDown }) => isDown)
-      .map(({ placement }) => placementKeyOf(placement.value))
+    const keysWhere = (isMatch: (state: PlacementState) => boolean | undefined): Set<string> =>
+      new Set(current.filter(isMatch).map(({ placement }) => placementKeyOf(placement.value)))
     const limits = { movesMax, decisionsMax: this.#decisionLimit }
     const plan = yield* updater.scheduler.planYielding({
       runStates,
-      downPlacements: new Set(downPlacements),
+      downPlacements: keysWhere(({ isDown }) => isDown),
+      startedPlacements: keysWhere(({ hasStarted }) => hasStarted),
+      portablePlacements: keysWhere(
+        (each) => each.runsWithoutVolume && updater.canBeDisplaced(each.placement.value),
+      ),
       ...limits,
     })
     const { unplaced, waitsForCapacity } = plan

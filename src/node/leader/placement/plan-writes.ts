@@ -153,7 +153,7 @@ export class PlanWrites {
     guards: readonly Compare[],
   ): GuardedWrites {
     const { unit, machine } = decision
-    // A placement is *displaced* when its machine is not allowed to run the unit's new file. If that machine becomes
+    // A placement is *displaced* when its machine may no longer run the unit. If that machine becomes
     // eligible again, the scheduler may choose it, and the existing placement is then updated.
     const existing = this.#records.placements.get(machine, unit)
     const displaced = existing?.value.displaced === true ? existing : undefined

@@ -7,8 +7,11 @@ import {
   hasHealthyContainer,
   hasRunningContainer,
   isActivating,
+  isActive,
   isWaitingFor,
   remainsAfterExit,
+  waitsForOperator,
+  waitsForRestart,
 } from '../../../base/units/run.ts'
 import { generationOf, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -32,6 +35,10 @@ export interface PlacementState {
   readonly isInDesiredState: boolean
   /** The unit does not run on the machine, and will not start there soon. */
   readonly isDown: boolean
+  /** See `SchedulerPlacement.hasStarted`. */
+  readonly hasStarted?: boolean
+  /** Only a running container says whether it has a volume. */
+  readonly runsWithoutVolume?: boolean
   /** See `hasReplacedOldFile`. */
   readonly isOldFileGone: boolean
   /**
@@ -39,10 +46,7 @@ export interface PlacementState {
    * answered.
    */
   readonly isWaiting: boolean
-  /**
-   * The progress of the move. Undefined unless the placement is displaced, which means that its machine is not allowed
-   * to run the unit's new file.
-   */
+  /** The progress of the move. Undefined unless the placement is displaced. */
   readonly displacement?: Displacement | undefined
 }
 
@@ -73,6 +77,8 @@ export async function readUnitStates(
       isWaiting,
       isInDesiredState: await isInDesiredState(store, placement.value, state, ofUnit),
       isDown: isUnitDown(state),
+      hasStarted: state !== undefined && hasStarted(state),
+      runsWithoutVolume: state?.run.state === 'running' && isActive(state) && !state.hasVolume,
       displacement:
         placement.value.displaced && (await displacementOf(store, placement.value, state)),
     })
@@ -91,8 +97,15 @@ async function displacementOf(
   // With start-first, the old container runs until the rollout controller has ended the unit's turn.
   const record = (await readUnit(store, unit))?.value
   const isWaiting = record?.turn !== undefined && unitFileOf(record).update?.startsFirst === true
-  return isWaiting || record?.hash !== hash ? 'replacing' : 'replaced'
+  if (isWaiting || record?.hash !== hash) return 'replacing'
+  return state?.hash === hash && isActive(state) ? 'unchanged' : 'replaced'
 }
+
+const hasStarted = (state: UnitStateRecord): boolean =>
+  hasRunningContainer(state) ||
+  (state.run.state === 'exited' && waitsForRestart(state)) ||
+  isWaitingFor(state, 'dependency') ||
+  waitsForOperator(state)
 
 /** The state that the agent reported for this placement. A report for an earlier placement is ignored. */
 async function stateOf(

@@ -179,6 +179,10 @@ export class SchedulerUpdater {
     return this.#input.isDisplaced(placement)
   }
 
+  canBeDisplaced(placement: PlacementRecord): boolean {
+    return this.#input.canBeDisplaced(placement)
+  }
+
   /** See `PlacementState.isWaiting`. False unless the last plan has read the placement's unit state. */
   isWaitingToStart(placement: PlacementRecord): boolean {
     return this.#stateOf(placement)?.isWaiting === true

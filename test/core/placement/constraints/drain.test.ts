@@ -199,3 +199,22 @@ t.test('a volume without a record ties no unit to a draining machine', async (t)
   })
   t.same(decisions, [])
 })
+
+t.test('a fenced follower moves after its peer, and returns if that fails', async (t) => {
+  const web = unit('web.service')
+  const db = unit('db.service', { machineOf: [web.name], fencing: 'stop' })
+  const machines = [machine(1, {}, 'ready', 'replacing'), machine(2)]
+  const oldWeb = { unit: web.name, machine: id(1), isRunning: true }
+  const oldDb = { unit: db.name, machine: id(1), fence: { isLeaving: false, hasStopped: false } }
+  const decide = (state: object, follower = db) =>
+    plan({
+      machines,
+      units: [web, follower],
+      placements: [oldWeb, oldDb, { unit: web.name, machine: id(2), ...state }],
+    }).decisions.map(({ kind }) => kind)
+  t.same(decide({}), [])
+  t.same(decide({ hasStarted: true }), ['stopFirst'])
+  t.same(decide({ isRunning: true }, { ...db, rules: { ...db.rules, minAvailable: 1 } }), [])
+  const failed = { ...web, crashes: { hold: 'pause', failedOn: new Map() } } as const
+  t.same(applyPlan({ machines, units: [failed, db], placements: [oldWeb] }).where[db.name], [1])
+})

@@ -280,6 +280,63 @@ t.test('in a drain the fenced unit stops first, and then the whole group is plac
   )
 })
 
+t.test('the follower of a unit starts where the volume of its group is drained', async (t) => {
+  const units = [app, dbWithData, unit('log.service', { machineOf: [app.name] })]
+  const snapshot = { machines: [draining, machine(2)], units, placements: [], volumes: dataOn(1) }
+  t.same(applyPlan(snapshot).where, { ...bothOn(1), 'log.service': [1] })
+})
+
+t.test('a group stays with its drained volume when the old owner returns', async (t) => {
+  const cluster = { machines: [draining, machine(2)], units: [app, dbWithData], volumes: dataOn(1) }
+  const whereWith = (...others: SchedulerPlacement[]) =>
+    applyPlan({ ...cluster, placements: [placementOn(1, db), ...others] }).where
+  t.same(
+    whereWith(placementOn(1, app), placementOn(2, app, { ...running, isMoving: true })),
+    bothOn(1),
+  )
+  t.same(whereWith(placementOn(2, app, running)), bothOn(1))
+})
+
+const armApp = member('app', {}, { architectures: ['arm64'] })
+const mixed = [machine(1), { ...machine(2), architecture: 'arm64' } as const]
+
+t.test('a group moves for another architecture, unless that would lose something', async (t) => {
+  const decide = (units: SchedulerUnit[], isPortable = true) =>
+    decisionsOf({ machines: mixed, units, placements: [placementOn(1, db, { isPortable })] })
+  t.same(decide([armApp, db]), ['displace db 1', 'place app 2', 'place db 2'])
+  t.same(decide([armApp, db], false), [], 'the container may have data')
+  t.same(decide([armApp, member('db', {}, { architectures: ['amd64'] })]), [])
+  t.same(decide([{ ...armApp, isOneOff: true }, db]), [])
+  t.same(decide([{ ...armApp, isJobInstance: true }, db]), [])
+})
+
+t.test('a group that moves for another architecture leaves together', async (t) => {
+  const decide = (...others: SchedulerPlacement[]) =>
+    decisionsOf({
+      machines: mixed,
+      units: [armApp, db],
+      placements: [placementOn(2, app), ...others],
+    })
+  const oldDb = placementOn(1, db, { displaced: 'unchanged' })
+  const oldApp = placementOn(1, app, { displaced: 'replacing' })
+  t.same(decide(oldDb, placementOn(2, db)), [])
+  t.same(decide(oldDb, placementOn(2, db, running), oldApp), [])
+  t.same(decide(oldDb, placementOn(2, db, running)), ['unplace db 1'])
+  const updated = placementOn(1, db, { ...running, previousNeeds: noNeeds, isDisplaceable: true })
+  t.same(decide(updated, placementOn(2, db)), ['displace db 1'], 'an update does not bring it back')
+})
+
+t.test('a fenced unit stops for another architecture only if it can run there', async (t) => {
+  const units = [member('db', {}, { architectures: ['arm64'], fencing: 'stop' })]
+  const placements = [placementOn(1, db, { ...mightStillRun, displaced: 'replacing' })]
+  t.same(decisionsOf({ machines: threeMachines, units, placements }), [])
+  const snapshot = { machines: mixed, units, placements }
+  t.same(decisionsOf(snapshot), ['stopFirst db 1'])
+  t.match(checkPlan(snapshot, [{ kind: 'place', unit: db.name, machine: id(2) }]), [
+    { rule: 'old-copy' },
+  ])
+})
+
 /** Plans until nothing changes. After each plan, units that were told to stop have stopped and all others run. */
 function settle(start: Snapshot, afterEachPlan?: (snapshot: Snapshot) => void): Snapshot {
   let snapshot = start

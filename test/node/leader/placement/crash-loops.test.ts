@@ -4,7 +4,10 @@ import { crashes, leavingUnits, placements, states } from '../../../../src/core/
 import type { RecordKind } from '../../../../src/core/records/record.ts'
 import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
-import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
+import {
+  CrashLoops,
+  type OtherPlacements,
+} from '../../../../src/node/leader/placement/crash-loops.ts'
 import type { UnitReport } from '../../../../src/node/replica/report-messages.ts'
 import { runs } from '../../../support/unit-state.ts'
 import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
@@ -12,7 +15,7 @@ import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 const loop = { run: runs.restarting, crashLoop: 'run' } as const
 
 /** A leader that receives crash-loop reports for units on n1. */
-async function startLeader() {
+async function startLeader(otherPlacements: OtherPlacements = () => []) {
   const node = await makeNode()
   const read = async <T, Parts extends readonly string[]>(
     kind: RecordKind<T, Parts>,
@@ -24,7 +27,7 @@ async function startLeader() {
   const { term } = node.store.leadership
   const leaderTerm = { term, electedMs: 0, signal: new AbortController().signal }
   const context = node.context as unknown as ControllerContext
-  const loops = new CrashLoops(context, leaderTerm, () => [])
+  const loops = new CrashLoops(context, leaderTerm, otherPlacements)
   const place = (unit: string, changes: Partial<PlacementRecord> = {}): void =>
     node.store.put(placement(unit, ids.n1, changes))
   /**
@@ -44,7 +47,7 @@ async function startLeader() {
       await new Promise((resolve) => setImmediate(resolve))
     }
   }
-  return { read, place, report }
+  return { node, loops, read, place, report }
 }
 
 const needs = { memoryBytes: 1e9, nanoCpus: 0, ports: [{ port: '80/tcp', ip: '' }] }
@@ -75,4 +78,19 @@ t.test('a failure of a unit with Fencing=stop counts once, even if reported agai
   )
   await report('alone.service')
   t.equal(await failures(), 1)
+})
+
+t.test('a failed replacement is removed, however many followers it has', async (t) => {
+  const { node, loops, read, place, report } = await startLeader(() => [{} as never])
+  const file =
+    '[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nMachineOf=web.service\n'
+  for (let n = 0; n < 180; n += 1) {
+    await node.ask('PUT', `/v1/units/log${n}.service`, { file, desired: 'launched' })
+    place(`log${n}.service`)
+  }
+  place('web.service')
+  node.store.put(putUnitState(node, 'web.service', ids.n1, { final: true }))
+  loops.retry((await read(states, ids.n1, 'web.service'))!)
+  await report()
+  t.equal(await read(placements, ids.n1, 'web.service'), undefined)
 })

@@ -278,12 +278,14 @@ t.test('a failed replacement is retried, while MachineOf= units keep running', a
 })
 
 t.test('a failed replacement does not stop the only copy of a MachineOf= unit', async (t) => {
-  const { cluster } = await drainWithFailingReplacement({
+  const { cluster, failure, isDrained } = await drainWithFailingReplacement({
     'web.service': unitFile('', { service: 'Restart=no' }),
     'db.service': unitFile('MachineOf=web.service\nFencing=stop'),
   })
   const isDown = (): boolean => !cluster.machines.some((each) => runsOn(each, 'db.service'))
   t.notOk(await cluster.runUntil(isDown, 20_000))
+  failure.isActive = false
+  t.ok(await cluster.runUntil(isDrained, 60_000), 'the replacement is tried again')
 })
 
 t.test('an ended unit does not delay a drain, even if its replacement fails', async (t) => {

@@ -99,17 +99,21 @@ t.test('an instance whose old container has died leaves its machine', async (t) 
 })
 
 t.test('an instance is updated in place if its machine gets the label meanwhile', async (t) => {
-  const stack = await Stack.start(3, { shape })
-  // Each instance needs its own machine. The new label replaces `ssd`, which would evict a second one.
-  await setMetadata(stack.cluster, stack.cluster.machines[3]!, { disk: 'ssd' })
-  await stack.deploy('v1-on-ssd')
-  await stack.waitUntilRuns('v1-on-ssd')
+  const stack = await startOnSsd()
   await deployWithoutMachine(stack)
   const machine = stack.machineOf('shop-web@1.service')
   machine.crash()
   Object.assign(machine.spec.metadata, { disk: 'tape' })
   machine.startIfStopped()
   await t.resolves(stack.waitUntilRuns('v2-on-tape'))
+})
+
+t.test('an instance serves until it is replaced if its machine loses a label', async (t) => {
+  const stack = await startOnSsd()
+  const machine = stack.machineOf('shop-web@1.service')
+  await setMetadata(stack.cluster, machine, { disk: null })
+  t.ok(await stack.cluster.runUntil(() => machine.engine.running.length === 0, 60_000))
+  t.equal(stack.healthyVersions().length, 3)
 })
 
 t.test('a drain moves an instance that waits for its turn in a paused update', async (t) => {
