@@ -60,7 +60,7 @@ export interface Situation extends Machines {
   readonly elsewhere?: string | undefined
   /** The operation that is replacing the live data on the volumes' machine. */
   readonly installation?: VolumeOperation | undefined
-  /** Only for the leader's own operations. An operator's request overrides it. */
+  /** Once its machine is lost, only the leader's own operations know it: an operator need not wait for that machine. */
   readonly reboot?: PlannedReboot | undefined
 }
 

@@ -1,30 +1,56 @@
 /** Finds the machines to which a bundle may go. */
-import type { MachineId } from '../../base/ids.ts'
+import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
-import type { Explainer } from '../placement/explain.ts'
-import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
+import { Explainer } from '../placement/explain.ts'
+import type { SchedulerState } from '../placement/scheduler-state.ts'
+import type { SchedulerUnit } from '../placement/types.ts'
 import type { Candidate, Situation } from './begin.ts'
 import type { Bundle } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
 
-/** The units that would start on the bundle's next machine. */
-export function movingUnitsOf({ users }: Bundle, units: Snapshot['units']): SchedulerUnit[] {
-  const names = new Set(users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
-  return units.filter(
-    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
-  )
+/** A bundle on its way to a machine. Its units are placed there only later, but need their room from now on. */
+export interface Arrival {
+  readonly bundle: Bundle
+  readonly to: string
 }
+
+/** The units that would start on the bundle's next machine. */
+const movingUnitsOf = ({ users }: Bundle, cluster: SchedulerState): SchedulerUnit[] =>
+  users
+    .flatMap(({ name, isTransient }) => (isTransient ? [] : (cluster.unit(name as UnitName) ?? [])))
+    .filter(({ wanted, lockedVolume }) => wanted || lockedVolume !== undefined)
 
 /**
  * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
- * Restricted labels apply also while no unit should run.
+ * Restricted labels apply also while no unit should run. Nothing else may use `cluster` until this ends.
  */
 export function* candidatesIn(
-  { bundle, records, machine: recordOf }: Situation,
-  snapshot: Pick<Snapshot, 'units' | 'machines'>,
-  explainer: Explainer,
+  situation: Situation,
+  cluster: SchedulerState,
+  arrivals: Iterable<Arrival>,
 ): Generator<undefined, Candidate[]> {
-  const moving = movingUnitsOf(bundle, snapshot.units)
+  const assumed: { readonly unit: SchedulerUnit; readonly machine: MachineId }[] = []
+  const own = new Set(movingUnitsOf(situation.bundle, cluster))
+  for (const { bundle, to } of arrivals) {
+    yield undefined
+    const state = cluster.machines.get(machineId(to))
+    for (const unit of movingUnitsOf(bundle, cluster)) {
+      if (state === undefined || state.units.has(unit.name) || own.has(unit)) continue
+      cluster.place(unit, state)
+      assumed.push({ unit, machine: state.machine.id })
+    }
+  }
+  const candidates = yield* askScheduler(situation, cluster)
+  for (const { unit, machine } of assumed) cluster.remove(unit, machine, { freesCapacity: true })
+  return candidates
+}
+
+function* askScheduler(
+  { bundle, records, machine: recordOf }: Situation,
+  cluster: SchedulerState,
+): Generator<undefined, Candidate[]> {
+  const explainer = new Explainer(cluster)
+  const moving = movingUnitsOf(bundle, cluster)
   const sum = (key: keyof Capacity): number =>
     moving.reduce((all, { needs }) => all + needs[key], 0)
   const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }
@@ -50,7 +76,7 @@ export function* candidatesIn(
   }
   const labelRefusal = labelRefusalOf(bundle, records)
   const onlyDrained = new Set<string>()
-  for (const machine of snapshot.machines) {
+  for (const { machine } of cluster.machines.values()) {
     const { id, status, drain, power } = machine
     const hasDisk = recordOf(id)?.durable === true
     // A drain that leaves its volumes behind would not pass these on.

@@ -33,6 +33,8 @@ export interface OperationFacts {
   readonly isSuperseded: boolean
   /** A row of a job or a one-off container works with the volumes, and would lose its work if it were stopped. */
   readonly hasTransientUser: boolean
+  /** A unit that depends on their units has not passed its start hooks. False unless `awaitsDependents`. */
+  readonly hasStartingDependent: boolean
   /** No unit that uses the volumes is placed on `from`, and none can still run there. */
   readonly areUnitsStopped: boolean
   /** At least one unit uses the volumes, and all that should run have been ready for a while. A set that replaces another one has a copy. */
@@ -55,6 +57,16 @@ const waitMsMax = 24 * 3_600_000
 export const unreadMsMax = 300_000
 /** The record of an operation stays for this long after its end. Clients and machines read the outcome meanwhile. */
 export const endedKeptMs = 600_000
+
+/** A move waits at most this long for the start hooks of other units, which may never succeed. */
+const dependentsMsMax = 120_000
+
+/** A drain starts replacements at once, and their hooks would fail while the move has stopped their dependency. */
+export const awaitsDependents = (operation: VolumeOperation, nowMs: number): boolean =>
+  operation.kind === 'move' &&
+  operation.phase === 'preparing' &&
+  !operation.outlastsLosses &&
+  Math.abs(nowMs - operation.sinceMs) < dependentsMsMax
 
 /** Whether the records of the volumes name the operation in this phase. */
 export const holdsVolumes = (phase: Phase | 'deleted'): boolean =>
@@ -89,7 +101,7 @@ export function nextStep(operation: VolumeOperation, facts: OperationFacts): Ste
   const ageMs = Math.abs(facts.nowMs - operation.sinceMs)
   switch (phase) {
     case 'preparing':
-      if (!isDone) return undefined
+      if (!isDone || facts.hasStartingDependent) return undefined
       if (!locksVolumes(operation, 'stopping')) return { phase: 'copying' }
       return facts.hasTransientUser && facts.from?.status === 'ready'
         ? undefined

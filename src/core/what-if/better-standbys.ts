@@ -1,14 +1,17 @@
 /**
  * Finds the standbys on which a failover would not succeed, and better machines for their copies. The sets of one owner
- * fail over together, so each is judged with the units of the others on their standbys.
+ * fail over together, so each is judged with the units of the others on their standbys, and after the owner's units
+ * without volumes have moved.
  */
 import { machineId } from '../../base/ids.ts'
-import { Explainer } from '../placement/explain.ts'
+import { reservesNothing } from '../../base/units/resources.ts'
+import { ObstacleCache } from '../placement/index/obstacle-cache.ts'
+import { planFrom } from '../placement/plan.ts'
 import { type SchedulerState, schedulerStateYielding } from '../placement/scheduler-state.ts'
-import type { SchedulerUnit, Snapshot } from '../placement/types.ts'
+import type { Snapshot } from '../placement/types.ts'
 import type { VolumeSet } from '../records/schemas/volume.ts'
 import { hasSoundOwner, type Situation } from '../volumes/begin.ts'
-import { candidatesIn, movingUnitsOf } from '../volumes/candidates.ts'
+import { type Arrival, candidatesIn } from '../volumes/candidates.ts'
 import { countedStandbys, newStandbys } from '../volumes/standbys.ts'
 
 export interface CopiedSet {
@@ -21,27 +24,57 @@ export function* replacementsIn(
   sets: readonly CopiedSet[],
   snapshot: Snapshot,
 ): Generator<undefined, VolumeSet[]> {
-  const cluster = yield* schedulerStateYielding(snapshot)
+  const before = yield* schedulerStateYielding(snapshot)
   const replaced: VolumeSet[] = []
-  for (const ofOwner of Map.groupBy(sets, ({ set }) => set.owner).values()) {
-    const failovers = []
-    for (const { set, situation } of ofOwner) {
+  for (const [owner, ofOwner] of Map.groupBy(sets, ({ set }) => set.owner)) {
+    const cluster = hasRivals(owner, before) ? yield* afterLossOf(owner, snapshot) : before
+    const arrivals = ofOwner.map(arrivalsOf)
+    for (const [at, { set, situation }] of ofOwner.entries()) {
       yield undefined
-      const failover = new Failover(situation, snapshot, cluster)
-      failovers.push({ set, situation, failover, alone: yield* failover.targets() })
-    }
-    for (const { set, failover } of failovers) failover.placeOnStandbysOf(set)
-    for (const { set, situation, failover, alone } of failovers) {
       if (!isSettled(set, situation)) continue
-      failover.undo()
-      const together = failovers.length === 1 ? alone : yield* failover.targets()
+      const alone = yield* targetsOf(situation, cluster, [])
+      const together =
+        ofOwner.length === 1 ? alone : yield* targetsOf(situation, cluster, arrivals.flat())
       const next = replacing(set, situation, together) ?? replacing(set, situation, alone)
-      if (next !== undefined) replaced.push(next)
-      failover.placeOnStandbysOf(next ?? set)
+      if (next === undefined) continue
+      replaced.push(next)
+      arrivals[at] = arrivalsOf({ set: next, situation })
     }
-    for (const { failover } of failovers) failover.undo()
   }
   return replaced
+}
+
+/** Whether the loss of the owner may take room elsewhere before a failover begins. Planning that loss is expensive. */
+function hasRivals(owner: string, { machines }: SchedulerState): boolean {
+  const units = [...(machines.get(machineId(owner))?.units.values() ?? [])]
+  return units.some(
+    ({ rules, needs }) => !rules.global && !needs.volumes?.length && !reservesNothing(needs),
+  )
+}
+
+function* afterLossOf(owner: string, snapshot: Snapshot): Generator<undefined, SchedulerState> {
+  const cluster = yield* schedulerStateYielding(snapshot)
+  const state = cluster.machines.get(machineId(owner))
+  if (state === undefined) return cluster
+  cluster.setMachine({ ...state.machine, status: 'lost' })
+  for (const unit of state.units.keys())
+    cluster.oldCopies.delete({ unit, machine: state.machine.id })
+  const planning = { cluster, obstacleCache: new ObstacleCache(cluster), unplaced: new Map() }
+  yield* planFrom(planning, { runStates: new Map(), movesMax: undefined })
+  return cluster
+}
+
+/** Any of the standbys may have the newest copy. */
+const arrivalsOf = ({ set, situation }: CopiedSet): Arrival[] =>
+  countedStandbys(set, situation).map((to) => ({ bundle: situation.bundle, to }))
+
+function* targetsOf(
+  situation: Situation,
+  cluster: SchedulerState,
+  arrivals: readonly Arrival[],
+): Generator<undefined, string[]> {
+  const all = yield* candidatesIn(situation, cluster, arrivals)
+  return all.flatMap(({ machine, refusal }) => (refusal === undefined ? machine : []))
 }
 
 /** A set replaces one standby at a time. */
@@ -66,42 +99,4 @@ function replacing(
   const [incoming] = newStandbys(set, situation, targets, staying)
   if (incoming === undefined) return undefined
   return { ...set, standbys: [...staying, incoming, outgoing], outgoing }
-}
-
-/** The failover of one set, tried on a copy of the scheduler's state. */
-class Failover {
-  readonly #situation: Situation
-  readonly #snapshot: Pick<Snapshot, 'units' | 'machines'>
-  readonly #cluster: SchedulerState
-  /** What this failover has added to `#cluster`. */
-  #placed: { readonly unit: SchedulerUnit; readonly machine: string }[] = []
-
-  constructor(situation: Situation, { units, machines }: Snapshot, cluster: SchedulerState) {
-    this.#situation = situation
-    this.#snapshot = { units: movingUnitsOf(situation.bundle, units), machines }
-    this.#cluster = cluster
-  }
-
-  *targets(): Generator<undefined, string[]> {
-    const all = yield* candidatesIn(this.#situation, this.#snapshot, new Explainer(this.#cluster))
-    return all.flatMap(({ machine, refusal }) => (refusal === undefined ? machine : []))
-  }
-
-  /** Any of them may have the newest copy. */
-  placeOnStandbysOf(set: VolumeSet): void {
-    for (const machine of countedStandbys(set, this.#situation)) {
-      const state = this.#cluster.machines.get(machineId(machine))
-      for (const unit of this.#snapshot.units) {
-        if (state === undefined || state.units.has(unit.name)) continue
-        this.#cluster.place(unit, state)
-        this.#placed.push({ unit, machine })
-      }
-    }
-  }
-
-  undo(): void {
-    for (const { unit, machine } of this.#placed)
-      this.#cluster.remove(unit, machineId(machine), { freesCapacity: true })
-    this.#placed = []
-  }
 }

@@ -25,7 +25,7 @@ import {
   type OperationRequest,
   type Situation,
 } from '../volumes/begin.ts'
-import { candidatesIn } from '../volumes/candidates.ts'
+import { type Arrival, candidatesIn } from '../volumes/candidates.ts'
 import { copyOn, readyCopies } from '../volumes/standbys.ts'
 import type { Drain, LossFacts } from './types.ts'
 
@@ -59,6 +59,8 @@ export class Rehearsal {
   readonly #fencedMs = new Map<string, number>()
   /** By their time. */
   readonly #steps = new Map<number, Step[]>()
+  /** The failovers that have begun. */
+  readonly #arrivals: Arrival[] = []
   #nowMs = 0
 
   /** `machines` has the records after the loss. */
@@ -179,7 +181,7 @@ export class Rehearsal {
     request: OperationRequest,
     situation: Situation,
   ): Generator<undefined, NewOperation | undefined> {
-    const candidates = yield* candidatesIn(situation, this.#snapshot, new Explainer(this.cluster))
+    const candidates = yield* candidatesIn(situation, this.cluster, this.#arrivals)
     try {
       return newOperation(request, situation, candidates)
     } catch (error) {
@@ -216,6 +218,7 @@ export class Rehearsal {
     const operation = yield* this.#begin(request, situation)
     if (operation === undefined) return
     const { to, set = '' } = operation
+    this.#arrivals.push({ bundle: situation.bundle, to })
     const { lossMs } = bundleLoss(situation, copyOn(situation, to, set) ?? '')
     const users = situation.bundle.users.filter(({ volumes }) => volumes.length > 0)
     const stoppedMs = users.reduce(

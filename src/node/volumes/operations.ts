@@ -2,7 +2,10 @@
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { Explainer } from '../../core/placement/explain.ts'
+import {
+  type SchedulerState,
+  schedulerStateYielding,
+} from '../../core/placement/scheduler-state.ts'
 import type { Snapshot } from '../../core/placement/types.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -23,6 +26,7 @@ import {
   failedSinceMs,
   newOperation,
   type OperationRequest,
+  type PlannedReboot,
   type Situation,
   situationFor,
 } from '../../core/volumes/begin.ts'
@@ -33,7 +37,7 @@ import {
   unusedBundle,
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
-import { candidatesIn } from '../../core/volumes/candidates.ts'
+import { type Arrival, candidatesIn } from '../../core/volumes/candidates.ts'
 import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
 import { readyCopies } from '../../core/volumes/standbys.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
@@ -45,6 +49,7 @@ import {
   commitAndAwaitApplied,
   decideAndCommit,
   type Decision,
+  readLocalRecord,
   readRecord,
   type RecordReader,
   type StoreContext,
@@ -109,6 +114,9 @@ export function* bundlesOf(
   )
 }
 
+/** The units of a bundle are placed within this time after its operation, unless they cannot run. */
+const placedWithinMs = 10_000
+
 /** Answers questions about the volumes at one moment. */
 export class VolumeModel {
   readonly records: VolumeRecords
@@ -116,6 +124,8 @@ export class VolumeModel {
   readonly #byName: ReadonlyMap<string, readonly Stored<VolumeRecord>[]>
   readonly #setByVolume: ReadonlyMap<string, VolumeSet>
   readonly #installations: readonly VolumeOperation[]
+  /** The operations that were decided with this model, and so are not in its records. */
+  readonly begun: VolumeOperation[] = []
   readonly machines: Omit<Situation, 'bundle' | 'records' | 'sets'>
 
   constructor(
@@ -165,6 +175,17 @@ export class VolumeModel {
     return { ...this.machines, bundle, records, sets: [...sets], elsewhere, installation }
   }
 
+  /** Includes the operations that have just ended, because their units may not be placed yet. */
+  get arrivals(): Arrival[] {
+    const all = [...this.records.operations.map(({ value }) => value), ...this.begun]
+    return all.flatMap(({ phase, to, sinceMs, volumes: [volume = ''] }) => {
+      const isThere = this.recordsOf([volume])[0]?.value.machine === to
+      const isArriving =
+        holdsVolumes(phase) || (isThere && Math.abs(this.machines.nowMs - sinceMs) < placedWithinMs)
+      return isArriving ? { bundle: this.situationOf(volume).bundle, to } : []
+    })
+  }
+
   /** A volume that an operation copies from or to the machine, or that its drain will move. A failed move is left out. */
   findMovingVolume(machine: string): string | undefined {
     const all = this.records.operations.map(({ value }) => value)
@@ -199,6 +220,17 @@ export class VolumeModel {
   }
 }
 
+export async function readPlannedReboot(store: RecordReader): Promise<PlannedReboot | undefined> {
+  const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
+  const upgrade = await readLocalRecord(store, keyspace.upgrades, 'current')
+  for (const progress of [reboot, upgrade]) {
+    const { machine, turn, state } = progress?.value ?? {}
+    if (machine !== undefined && turn?.stage === 'reboot')
+      return { machine, bootId: turn.bootId, isRunning: state === 'running' }
+  }
+  return undefined
+}
+
 /** Reads the whole cluster. */
 export async function readVolumeModel(
   context: Pick<StoreContext, 'store' | 'clock'>,
@@ -212,21 +244,29 @@ export async function readVolumeModel(
     bundlesOf(cluster.units.values(), records.sets, schedules),
   )
   const machine = (id: string) => cluster.machines.get(id)
-  return { cluster, model: new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs() }) }
+  const planned = records.sets.length > 0 ? await readPlannedReboot(store) : undefined
+  const reboot = planned && machine(planned.machine)?.status === 'ready' ? planned : undefined
+  const model = new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs(), reboot })
+  return { cluster, model }
 }
 
 /** The leader asks about many bundles with one snapshot, for example after the loss of a machine. */
-const explainers = new WeakMap<Snapshot, Explainer>()
+const schedulerStates = new WeakMap<Snapshot, SchedulerState>()
 
 /** See `candidatesIn`. */
 export function* candidatesOf(
   situation: Situation,
   snapshot: Snapshot,
+  arrivals: readonly Arrival[] = [],
 ): Generator<undefined, Candidate[]> {
-  const explainer = explainers.get(snapshot) ?? (yield* Explainer.fromSnapshotYielding(snapshot))
-  explainers.set(snapshot, explainer)
-  return yield* candidatesIn(situation, snapshot, explainer)
+  const cluster = schedulerStates.get(snapshot) ?? (yield* schedulerStateYielding(snapshot))
+  schedulerStates.set(snapshot, cluster)
+  return yield* candidatesIn(situation, cluster, arrivals)
 }
+
+/** A unit must not start with an empty volume while the first data of that volume is imported. */
+const unbornVolume = (machine: string, sinceMs: number) =>
+  ({ v: 1, machine, driver: 'local', unit: '', sinceMs, state: 'missing' }) as const
 
 /** The writes that begin an operation. Throws like `newOperation`, and JGD_TOO_MANY. */
 export async function decideOperation(
@@ -237,8 +277,9 @@ export async function decideOperation(
 ): Promise<Decision<VolumeOperation>> {
   const { clock, entropy } = context
   const situation = situationFor(request, model.situationOf(request.volume))
+  const slices = new TimeSlices(clock)
   const candidates = changesMachine(request, situation)
-    ? await new TimeSlices(clock).runToEnd(candidatesOf(situation, await readSnapshot()))
+    ? await slices.runToEnd(candidatesOf(situation, await readSnapshot(), model.arrivals))
     : []
   const id = toHex(entropy.bytes(8))
   const nowMs = clock.wallMs()
@@ -257,15 +298,7 @@ export async function decideOperation(
   requireWithinLimits(operation, model.records)
   const { volumes, from: machine } = operation
   const stored = volumes.map((name) => model.recordsOf([name])[0])
-  // A unit must not start with an empty volume while the first data of that volume is imported.
-  const unborn = {
-    v: 1,
-    machine,
-    driver: 'local',
-    unit: '',
-    sinceMs: nowMs,
-    state: 'missing',
-  } as const
+  const unborn = unbornVolume(machine, nowMs)
   const message = `${describeOperation(operation, situation)} has started`
   const event = {
     kind: 'volume.started',

@@ -1,6 +1,7 @@
 import t from 'tap'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
 import {
+  awaitsDependents,
   endedKeptMs,
   isInBackoff,
   nextStep,
@@ -23,6 +24,7 @@ const step = (changes: Partial<VolumeOperation>, facts: Partial<OperationFacts> 
     isDataMissing: false,
     isSuperseded: false,
     hasTransientUser: false,
+    hasStartingDependent: false,
     areUnitsStopped: true,
     areUnitsReady: true,
     ...facts,
@@ -102,4 +104,10 @@ t.test('an export that nobody reads ends early', async (t) => {
   t.equal(phaseOf({}), 'done')
   t.equal(phaseOf({ isRead: true }), undefined)
   t.equal(phaseOf({ backupTask: 'task' }), undefined)
+})
+
+t.test('only a move waits for the hooks of dependents, and not forever', async (t) => {
+  t.ok(awaitsDependents(operation({ kind: 'move' }), nowMs))
+  t.notOk(awaitsDependents(operation({ kind: 'move' }), nowMs + 600_000))
+  t.notOk(awaitsDependents(operation({ kind: 'failover' }), nowMs))
 })

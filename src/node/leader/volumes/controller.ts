@@ -7,7 +7,8 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
 import type { PinnedImage } from '../../../base/units/image-digests.ts'
-import { isActiveAndHealthy } from '../../../base/units/run.ts'
+import { isActiveAndHealthy, isBeingStarted } from '../../../base/units/run.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -23,7 +24,6 @@ import {
   hasSoundOwner,
   imagesOf,
   isUnfenced,
-  type PlannedReboot,
   policyOf,
   type Situation,
   stalledInstallationOf,
@@ -32,6 +32,7 @@ import {
 import type { Bundle, VolumeUser } from '../../../core/volumes/bundles.ts'
 import { labelRulesOf } from '../../../core/volumes/label-rules.ts'
 import {
+  awaitsDependents,
   awaitsHealth,
   holdsVolumes,
   isCommitted,
@@ -57,6 +58,7 @@ import {
   bundlesOf,
   candidatesOf,
   decideOperation,
+  readPlannedReboot,
   readVolumeRecords,
   VolumeModel,
   type VolumeRecords,
@@ -197,22 +199,10 @@ export class VolumeController {
         ),
       }
     const hasFailover = records.sets.some(({ value }) => value.policy.failover)
-    const reboot = hasFailover ? await this.#readReboot() : undefined
+    const reboot = hasFailover ? await readPlannedReboot(store) : undefined
     // A volume without a record has the machine '', which is no valid key.
     const machine = (id: string) => (id === '' ? undefined : machines.get(id)?.value)
     return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs(), reboot })
-  }
-
-  async #readReboot(): Promise<PlannedReboot | undefined> {
-    const { store } = this.#context
-    const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
-    const upgrade = await readLocalRecord(store, keyspace.upgrades, 'current')
-    for (const progress of [reboot, upgrade]) {
-      const { machine, turn, state } = progress?.value ?? {}
-      if (machine !== undefined && turn?.stage === 'reboot')
-        return { machine, bootId: turn.bootId, isRunning: state === 'running' }
-    }
-    return undefined
   }
 
   async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {
@@ -279,6 +269,8 @@ export class VolumeController {
         ({ name, isTransient }) =>
           isTransient && this.#cluster.placements.get(operation.from, name) !== undefined,
       ),
+      hasStartingDependent:
+        awaitsDependents(operation, nowMs) && (await this.#hasStartingDependent(situation.bundle)),
       areUnitsStopped:
         phase === 'stopping' &&
         (await this.#areStopped(
@@ -287,6 +279,26 @@ export class VolumeController {
         )),
       areUnitsReady: phase === 'starting' && (await this.#areReady(lasting, operation, situation)),
     }
+  }
+
+  async #hasStartingDependent({ users }: Bundle): Promise<boolean> {
+    const { machines, units, placements } = this.#cluster
+    const names = new Set(users.flatMap(({ name }) => [name, serviceOf(name)]))
+    for (const { unit, machine, desired, fence } of placements.values) {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
+      const record = units.get(unit)?.value
+      const rules = record && unitFileOf(record).rollout
+      if (!rules?.hasStartHooks || !rules.startConditions.some((each) => names.has(each.unit)))
+        continue
+      if (machines.get(machine)?.value.status !== 'ready') continue
+      // A fenced unit gets its next placement when it has stopped.
+      if (fence?.leaving) return true
+      if (desired !== 'launched') continue
+      const state = (await readLocalRecord(this.#context.store, keyspace.states, machine, unit))
+        ?.value
+      if (state === undefined || state.run.state === 'pulling' || isBeingStarted(state)) return true
+    }
+    return false
   }
 
   /**
@@ -361,7 +373,8 @@ export class VolumeController {
         { ...request, isAutomatic: true, earlierFailures: failuresAfter(failed?.value) },
         readSnapshot,
       ).then(
-        ({ compare, then }) => {
+        ({ value, compare, then }) => {
+          model.begun.push(value)
           if (request.kind === 'move') moving.push(record.machine)
           return { compare, then }
         },

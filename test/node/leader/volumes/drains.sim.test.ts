@@ -2,7 +2,14 @@
 import t from 'tap'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { oldImage, systemOf } from '../../../sim/helpers/image-upgrade-helpers.ts'
-import { request, startUnit, unitFile, unitsOn } from '../../../sim/helpers/unit-helpers.ts'
+import {
+  request,
+  setMetadata,
+  startUnit,
+  unitFile,
+  unitRows,
+  unitsOn,
+} from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
   ownerOf,
@@ -107,4 +114,41 @@ t.test('a drain does not stop a database whose image the new machine cannot get'
   await drain(cluster, owner.name, { volumes: 'all' })
   const { error, stoppedMs } = await untilDecided(cluster, 'move')
   t.same([error?.code, stoppedMs], ['JGD_IMAGE_PULL', undefined])
+})
+
+t.test('a drain stops a database only after the hooks of its moving dependents', async (t) => {
+  const cluster = await startCluster()
+  const owner = await startWriter(cluster, 'Prefer=disk=hdd')
+  const service = 'ExecStartPre=/usr/bin/docker run --rm --volumes-from web busybox:jangada sleep 4'
+  const rules = 'Prefer=disk=hdd\nDependsOn=db.service\nOrderScope=cluster'
+  await startUnit(cluster, 'web.service', unitFile(rules, { service, flags: '--name web' }))
+  await cluster.runFor(6000)
+  await drain(cluster, owner.name, { volumes: 'all' })
+  await until(cluster, 'the move stops it', () => cluster.records.volumes.values[0]?.isLocked)
+  const rows = await unitRows(cluster, 'web.service')
+  t.equal(rows.find(({ machine }) => machine !== owner.id)?.run.state, 'running')
+})
+
+t.test('a manual failover avoids a standby that was told to reboot', async (t) => {
+  const cluster = await startCluster()
+  await startWriter(cluster, 'VolumeCopies=2\nFencing=stop')
+  const standby = (await untilCopied(cluster))[0]!
+  const owner = await untilWritten(cluster)
+  owner.losePower()
+  await untilLost(cluster, owner)
+  await reboot(cluster, standby.name)
+  await until(cluster, 'it is told to reboot', () => systemOf(standby).reboots > 0)
+  await t.rejects(begin(cluster, { kind: 'failover', volume: 'data' }), { code: 'JGD_VOLUME_TIED' })
+})
+
+t.test('a fenced database that has lost its label writes until its volume moves', async (t) => {
+  const cluster = await startCluster()
+  const owner = await startWriter(cluster, 'Group=shop\nFencing=stop\nMachineMetadata=disk=hdd')
+  const other = cluster.machines[2]!
+  await setMetadata(cluster, owner, { disk: 'ssd' })
+  await setMetadata(cluster, other, { disk: 'hdd' })
+  await cluster.runFor(4000)
+  t.same(unitsOn(owner), ['db.service'])
+  await untilPhase(cluster, await begin(cluster, { kind: 'move', volume: 'data' }), 'starting')
+  t.equal((await untilWritten(cluster)).name, other.name)
 })

@@ -68,6 +68,38 @@ t.test('two databases do not share a standby that has room for one', async (t) =
   t.not((await untilWritten(cluster)).name, (await untilWritten(cluster, 'wiki')).name)
 })
 
+t.test('two failovers at once do not choose a standby that has room for one', async (t) => {
+  const cluster = await startWithOneVoter(3)
+  const [first, owner, spare] = cluster.machines
+  for (const { id, name } of [first!, spare!])
+    await startUnit(cluster, `${name}.service`, unitFile(`MachineID=${id}\nMemory=700m`))
+  const rules = `${large.replace('1400', '700')}\nVolumeCopies=3`
+  for (const name of ['data', 'wiki']) {
+    await startUnit(cluster, `${name}.service`, writerFile(rules, [name]))
+    await untilCopied(cluster, name)
+  }
+  // So the first machine has the newest copy of both.
+  cluster.network.partition([owner!.host], [spare!.host])
+  await cluster.runFor(12_000)
+  owner!.losePower()
+  t.not((await untilWritten(cluster)).name, (await untilWritten(cluster, 'wiki')).name)
+})
+
+t.test('a standby is replaced if the other units of the owner would take its room', async (t) => {
+  const rules = large.replace('1400', '700')
+  const { cluster, owner, standby, spare } = await startCopied(await startWithOneVoter(3), rules)
+  await startUnit(cluster, 'other.service', unitFile(`MachineID=${standby.id}\nMemory=700m`))
+  await startUnit(
+    cluster,
+    'web.service',
+    unitFile(`ExcludeMachineID=${spare.id}\nMemory=700m\nPrefer=disk=hdd`),
+  )
+  await untilChosen(cluster, spare)
+  await untilCopied(cluster)
+  owner.losePower()
+  t.equal((await untilWritten(cluster)).name, spare.name)
+})
+
 t.test('a standby without room asks seldom, and stays until another has the copy', async (t) => {
   const { cluster, owner, standby, spare } = await startCopied(await startWithOneVoter(3), large)
   for (const { engine } of [standby, spare])
