@@ -1,5 +1,5 @@
 /**
- * Keeps the store small: deletes old events, old records of used boot nonces, crash records that no longer have an
+ * Keeps the store small: deletes old events, old records of used boot nonces, expired tokens, crash records that no longer have an
  * effect, old revisions of units, the contents of removed etcd v2 directories, and old history. It also revokes
  * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
@@ -10,6 +10,7 @@ import {
   events,
   machines,
   nonces,
+  tokens,
   units,
 } from '../../core/records/keyspace.ts'
 import { rangesToDelete } from '../../core/records/latest.ts'
@@ -45,6 +46,8 @@ const historyRounds = 10
 const noncesKeptMs = 24 * 3_600_000
 /** A redeemed nonce counts as expired after this time, measured like `noncesKeptMs`. Nonces are valid for 10 min. */
 const nonceExpiredMs = 30 * 60_000
+/** For this long, the holder of an expired token is told that it has expired, and not that it is unknown. */
+const expiredTokensKeptMs = 24 * 3_600_000
 /**
  * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a compromised
  * worker could keep its key by reporting a unit forever. The time is measured like `noncesKeptMs`, and begins after the
@@ -54,6 +57,7 @@ const stopUnitsMsMax = 3_600_000
 /** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
 const deletionsPerRound = 300
 const crashesPerRound = 100
+const tokensPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
 
@@ -64,6 +68,8 @@ export class Housekeeping {
   #revisions: Revision[] = []
   /** When this leader first saw each nonce, by key, on its monotonic clock. */
   #noncesSeen: ReadonlyMap<string, number> = new Map()
+  /** The same for tokens. */
+  #tokensSeen: ReadonlyMap<string, number> = new Map()
   /** The next round checks the crash records from this key on. */
   #nextCrashKey = crashes.range.key
   /** The next round looks for removed directories from this key on; undefined: from the first key. */
@@ -94,6 +100,7 @@ export class Housekeeping {
       (key) => this.#nonceAgeMs(key) >= nonceExpiredMs,
     )
     await this.#deleteOldRecords(neededNonces)
+    await this.#deleteExpiredTokens()
     await this.#compactHistory()
     await this.#finishRemovals()
     await this.#deleteObsoleteKeyRequests()
@@ -159,6 +166,27 @@ export class Housekeeping {
     }
     then.push(...(await this.#deletionsOfCrashes(clock.wallMs())))
     if (then.length === 0) return
+    await store.transact({ compare: [], then, otherwise: [], term: this.#leaderTerm.term })
+  }
+
+  /**
+   * This leader must have known a token for its whole lifetime, because to a wall clock that is ahead, valid tokens look
+   * expired too. A token with a name stays, so that an operator can look up its permissions to replace it.
+   */
+  async #deleteExpiredTokens(): Promise<void> {
+    const { store, clock } = this.#context
+    const all = await listRecords(timeSlicedReader(this.#context), tokens, 'local')
+    const nowMs = clock.monotonicMs()
+    this.#tokensSeen = new Map(all.map(({ key }) => [key, this.#tokensSeen.get(key) ?? nowMs]))
+    const expired = all.filter(({ key, value: { name, createdMs, expiresMs } }) => {
+      if (name !== undefined || clock.wallMs() < expiresMs) return false
+      const knownMs = nowMs - (this.#tokensSeen.get(key) ?? nowMs)
+      return knownMs >= expiresMs - createdMs + expiredTokensKeptMs
+    })
+    if (expired.length === 0) return
+    const then = expired
+      .slice(0, tokensPerRound)
+      .map(({ key }): Operation => ({ kind: 'delete', key }))
     await store.transact({ compare: [], then, otherwise: [], term: this.#leaderTerm.term })
   }
 

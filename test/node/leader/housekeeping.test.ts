@@ -9,6 +9,7 @@ import {
   eventKey,
   events,
   nonces,
+  tokens,
   units,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
@@ -84,6 +85,26 @@ t.test(
     )
   },
 )
+
+t.test('a token without a name is deleted when it has expired by both clocks', async (t) => {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const { value: first } = (await listRecords(store, tokens, 'local'))[0]!
+  const cases = Object.entries({
+    short: { createdMs: 0, expiresMs: hourMs },
+    long: { createdMs: 0, expiresMs: 100 * hourMs },
+    named: { createdMs: 0, expiresMs: hourMs, name: 'alice' },
+    valid: { createdMs: wallMs, expiresMs: wallMs + hourMs },
+  }).map(([title, fields], at) => ({ title, fields, id: String(at).repeat(16) }))
+  for (const { fields, id } of cases) store.put(tokens.put({ ...first, ...fields, id }, id))
+  const keptAt = async (hours: number): Promise<string[]> => {
+    await runRoundAt(hours * hourMs)
+    return cases.filter(({ id }) => store.store.get(tokens.key(id))).map(({ title }) => title)
+  }
+  t.same(await keptAt(0), ['short', 'long', 'named', 'valid'], 'the wall clock may be ahead')
+  t.same(await keptAt(24), ['short', 'long', 'named', 'valid'])
+  t.same(await keptAt(25), ['long', 'named', 'valid'])
+  t.same(await keptAt(124), ['named', 'valid'])
+})
 
 t.test('an old crash record is deleted, however many recent records sort before it', async (t) => {
   const { store, runRoundAt } = await startHousekeeping(t)
