@@ -10,6 +10,7 @@ import {
   machines,
   members,
   placements,
+  sealedKeys,
   states,
   volumeStores,
   votingPreferences,
@@ -62,6 +63,9 @@ export function revocationOf(
   const severity = remaining === 'none' ? 'info' : 'warning'
   return [
     { kind: 'delete', key: admissions.key(id) },
+    // It is no member any more, and each voter has its own copies.
+    { kind: 'delete', key: sealedKeys.key('ca-key', id) },
+    { kind: 'delete', key: sealedKeys.key('boot-key', id) },
     { kind: 'delete', key: votingPreferences.key(id) },
     { kind: 'delete', key: labels.key(id) },
     { kind: 'delete', key: bootFiles.key(id) },

@@ -9,6 +9,7 @@ import {
   eventKey,
   events,
   nonces,
+  sealedKeys,
   tokens,
   units,
   votingPreferences,
@@ -157,6 +158,17 @@ async function setUpDepartedMachine(t: Test, changes: { readonly silent?: true }
   }
   return { store, isAdmittedAfterRoundAt }
 }
+
+t.test("a removed machine's copies of the cluster's keys are deleted", async (t) => {
+  const { store, isAdmittedAfterRoundAt } = await setUpDepartedMachine(t, {})
+  const others = await listRecords(store, sealedKeys, 'local')
+  t.equal(others.length, 2)
+  for (const { value } of others)
+    store.put(sealedKeys.put({ ...value, machineId: ids.n2 }, value.name, ids.n2))
+  await isAdmittedAfterRoundAt(0)
+  await isAdmittedAfterRoundAt(hourMs)
+  t.same(await listRecords(store, sealedKeys, 'local'), others)
+})
 
 for (const changes of [{}, { silent: true }] as const) {
   const titlePrefix = 'silent' in changes ? 'a silent' : 'a'
