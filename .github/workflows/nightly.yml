@@ -63,6 +63,32 @@ jobs:
           include-hidden-files: true
           retention-days: 14
 
+  soak:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # The test takes Traefik from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ github.workspace }}/.cache/bin/micromamba
+          init-shell: none
+          post-cleanup: none
+      - run: >-
+          .github/in-debian.sh sh -c "install .cache/bin/micromamba /usr/local/bin &&
+          npm run test:long -- soak --minutes 60 --seed $GITHUB_RUN_NUMBER"
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs-soak
+          path: |
+            .cache/*.log
+            .cache/soak
+          include-hidden-files: true
+          retention-days: 14
+
   # What a contributor without root or Debian runs.
   other-systems:
     runs-on: ${{ matrix.system }}
