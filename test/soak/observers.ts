@@ -34,15 +34,19 @@ export async function recordEvents(site: Site): Promise<void> {
 
 const node = '/proc/$(systemctl show --property MainPID --value jangada)'
 const pool = '/var/lib/docker/jangada/pool'
+const withoutBridges = `grep -vF "$(ip -brief link show type bridge | cut -d' ' -f1)"`
 
-/** Each script prints one line for each item. Data that was set aside is kept on purpose. */
+/**
+ * Each script prints one line for each item. They leave out what is kept on purpose: data that was set aside, the
+ * bridges with their rules, which later containers use again, and the tables of the floating address.
+ */
 const listings: Record<Resource, string> = {
   containers: "docker ps --all --format '{{.Names}}'",
   volumes: 'docker volume ls --quiet',
-  rules: '(nft --stateless list ruleset; iptables-legacy-save; ip rule) | grep -v "^#"',
-  links: 'ls /sys/class/net',
+  rules: `(nft --stateless list ruleset | sed '/^table .* jangada-floating/,/^}/d'; ip rule) | ${withoutBridges}`,
+  links: `ls /sys/class/net | ${withoutBridges}`,
   snapshots: `if mountpoint -q ${pool}; then btrfs subvolume list ${pool} | sed '/ aside/d'; fi`,
-  'loop devices': `losetup --associated ${pool}.img`,
+  'loop devices': `if [ -e ${pool}.img ]; then losetup --associated ${pool}.img; fi`,
   secrets: "find /run/jangada -path '*/secrets/*' -type f",
   processes: "ps -eo comm= | sed -nE '/^(jangada|restic|btrfs|tar|containerd-shim|postgres)/p'",
   'open files': `find ${node}/fd -ignore_readdir_race -type l -printf '%l\\n' || test -d ${node}/fd`,

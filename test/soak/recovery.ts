@@ -1,6 +1,6 @@
 /** Waits until all is ready after a round, and acts as an operator who does only what `jangada status` says. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { containersOn, statusOf } from '../../rack/demo/view.ts'
+import { containersOn, isRunning, statusOf } from '../../rack/demo/view.ts'
 import type { VolumesResponse } from '../../src/node/api/response-schemas.ts'
 import type { OperationRow } from '../../src/node/api/status/operations.ts'
 import { clusterHosts } from '../long/machines/https-site.ts'
@@ -41,9 +41,10 @@ async function* shopProblems(site: Site, sinceMs: number): AsyncIterable<string>
   const standbys = volumes[0]?.copies?.standbys ?? []
   if (!standbys.some(({ isReady, takenMs = 0 }) => isReady && takenMs > sinceMs))
     yield 'the volume has no new copy'
-  const units = (await containersOn(site.rack, clusterHosts)).map(({ unit }) => unit).toSorted()
+  const running = (await containersOn(site.rack, clusterHosts)).filter(isRunning)
+  const units = running.map(({ unit }) => unit).toSorted()
   if (units.map((unit) => unit.split('@')[0]).join() !== wantedUnits.join())
-    yield `the engines have ${units.join(', ')}`
+    yield `the engines run ${units.join(', ')}`
   const recent = site.history().filter(({ atMs }) => atMs > sinceMs)
   const lastWrites = entriesOf(recent, 'write').slice(-10)
   if (lastWrites.filter(({ error }) => error === undefined).length < 10) yield 'requests fail'
