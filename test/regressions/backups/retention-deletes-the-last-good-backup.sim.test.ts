@@ -58,7 +58,7 @@ await t.test('old backups cannot be deleted', async (t) => {
   for (let round = 0; round < 20 && (await alertsOf(cluster)).length === 0; round += 1)
     await cluster.runFor(5000)
   t.same(await alertsOf(cluster), ['JangadaBackupFailed'])
-  t.match((await jangada(cluster, 'backup ls')).err, 'forget has failed')
+  t.match((await jangada(cluster, 'backup ls')).err, /forget has failed[^]*jangada backup run/)
   cluster.repositories.failure = () => undefined
   t.match(await jangada(cluster, 'backup run'), { code: 0 })
   t.notMatch((await jangada(cluster, 'backup ls')).err, 'forget has failed')

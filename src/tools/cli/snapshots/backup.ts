@@ -256,6 +256,8 @@ const ls = defineCommand({
         environment.stderr(`${url}: old backups were not removed: ${retentionFailure.message}\n`)
       if (verification !== undefined)
         environment.stderr(`${url}: ${verificationText(verification, nowMs)}\n`)
+      if (failure ?? retentionFailure) environment.stderr(`next: jangada backup run ${url}\n`)
+      if (verification?.failure) environment.stderr(`next: jangada backup verify ${url}\n`)
     }
     if (!json && task && !task.endedMs)
       environment.stderr(`a ${task.kind} runs: ${progressText(task)}\n`)
