@@ -35,7 +35,7 @@ export async function repositoryContract(t: Test, open: OpenRepository, access: 
   )
   t.equal(String(await buffer(repository.read('manifest.json', whole))), '{}')
 
-  await repository.unlock()
+  t.same(await repository.unlock(), { isStillLocked: false })
   await repository.forget(listed.flatMap((each) => (each.id === id ? [] : each.id)))
   await repository.prune()
   await t.rejects(buffer(repository.read('manifest.json', whole)), 'a forgotten file is gone')

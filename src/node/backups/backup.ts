@@ -41,7 +41,8 @@ export async function backUp(work: Work): Promise<void> {
   const { backups, notes, store, task } = work
   const target = await readRecord(store, keyspace.backupTargets, targetKeyOf(task.url))
   if (target === undefined) throw new JangadaError('JGD_NOT_FOUND', 'the target was removed')
-  await backups.repository.unlock()
+  const { isStillLocked } = await backups.repository.unlock()
+  if (isStillLocked) await work.unlockOnOtherVoters()
   let id: string | undefined
   try {
     const { manifest, errors } = await writeParts(work, target.value.settings)

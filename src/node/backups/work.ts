@@ -31,6 +31,8 @@ export interface Work extends EnrolContext {
   readonly notes: string[]
   /** Writes to the task's record. Rejects if the task was cancelled, or given to another machine. */
   readonly update: (fields: Partial<BackupTask>) => Promise<void>
+  /** Only a lock's own machine can tell that its process has died. A voter that does not answer keeps its locks. */
+  readonly unlockOnOtherVoters: () => Promise<void>
 }
 
 /**

@@ -12,7 +12,7 @@ import { backupTasks } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { type BackupTask, notesMax } from '../../core/records/schemas/backup.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { OpenRepository, RepositoryAccess } from '../../ports/files/repository.ts'
+import type { OpenRepository, Repository, RepositoryAccess } from '../../ports/files/repository.ts'
 import type { Log } from '../../ports/log.ts'
 import {
   type Decision,
@@ -21,12 +21,13 @@ import {
   unchanged,
 } from '../cluster-state/record-access.ts'
 import type { EnrolContext } from '../enrol/context.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 import { defineCall, noRequest, noResponse, type RequestOf } from '../wire/calls.ts'
 import { handle, type Handler } from '../wire/handlers.ts'
 import { backUp, verify } from './backup.ts'
 import { Backups, backupSchema, backupsOf, lackedBy } from './manifests.ts'
 import { restore } from './restore.ts'
-import { decideEnd, releaseOperations } from './tasks.ts'
+import { decideEnd, readyVoters, releaseOperations } from './tasks.ts'
 import { isTransient, type Work } from './work.ts'
 
 const attemptsMax = 3
@@ -60,6 +61,15 @@ export const listBackupsCall = defineCall({
 
 export type ListRequest = RequestOf<typeof listBackupsCall>
 
+/** Has a voter remove the locks that its dead processes have left in a repository. */
+const unlockCall = defineCall({
+  name: 'backup.unlock',
+  callers: 'trusted',
+  request: Type.Object({ sealed: Type.String() }),
+  response: noResponse,
+  timeoutMs: listTimeoutMs,
+})
+
 /** Has a voter work on the current task, unless it does already. */
 export const backupWorkCall = defineCall({
   name: 'backup.work',
@@ -70,7 +80,11 @@ export const backupWorkCall = defineCall({
 })
 
 export interface BackupWorkerOptions extends Pick<Work, 'blobs' | 'volumeClient' | 'signal'> {
-  readonly core: { readonly store: Work['store']; readonly enrol: EnrolContext }
+  readonly core: {
+    readonly store: Work['store']
+    readonly enrol: EnrolContext
+    readonly forwarder: Pick<Forwarder, 'call'>
+  }
   readonly engine: Pick<Work, 'volumeStore'>
   readonly openRepository: OpenRepository
   readonly clock: Clock
@@ -115,18 +129,31 @@ export class BackupWorker {
     return [
       handle(backupWorkCall, () => this.#start()),
       handle(listBackupsCall, (request) => this.#list(request)),
+      handle(unlockCall, async ({ sealed }) => {
+        await this.#useBriefly(sealed, (repository) => repository.unlock())
+      }),
     ]
   }
 
-  async #list({ sealed, creates }: ListRequest): Promise<BackupList> {
+  #list({ sealed, creates }: ListRequest): Promise<BackupList> {
+    return this.#useBriefly(sealed, async (repository) => {
+      if (!creates) return listBackups(new Backups(repository, this.#options.core.enrol.clusterId))
+      await repository.create()
+      return { backups: [], unreadable: [] }
+    })
+  }
+
+  async #unlockOnOtherVoters({ machine, isPinned, sealed = '' }: BackupTask): Promise<void> {
+    const { store, forwarder } = this.#options.core
+    const others = (await readyVoters(store)).filter((id) => !isPinned && id !== machine)
+    await Promise.allSettled(others.map((id) => forwarder.call(id, unlockCall, { sealed })))
+  }
+
+  async #useBriefly<T>(sealed: string, use: (repository: Repository) => Promise<T>): Promise<T> {
     const timeout = new AbortController()
     const timer = this.#options.clock.after(listTimeoutMs, () => timeout.abort())
     try {
-      const repository = await this.#open(sealed, timeout.signal)
-      if (!creates)
-        return await listBackups(new Backups(repository, this.#options.core.enrol.clusterId))
-      await repository.create()
-      return { backups: [], unreadable: [] }
+      return await use(await this.#open(sealed, timeout.signal))
     } finally {
       timer.cancel()
     }
@@ -192,6 +219,7 @@ export class BackupWorker {
         signal,
         notes,
         update,
+        unlockOnOtherVoters: () => this.#unlockOnOtherVoters(task),
       }
       await { backup: backUp, verify, restore }[task.kind](work)
     } catch (error) {

@@ -57,7 +57,12 @@ export const resticRepository =
         throw new JangadaError('JGD_BACKUP_TARGET', `restic has not stored ${file}`)
       },
       read: (file, id) => stream(['dump', '--no-lock', id, `/${file}`]),
-      unlock: async () => void (await run('unlock')),
+      unlock: async () => {
+        const isLocked = async () => /^[0-9a-f]{64}$/m.test(await run('list', 'locks', '--no-lock'))
+        if (!(await isLocked())) return { isStillLocked: false }
+        await run('unlock')
+        return { isStillLocked: await isLocked() }
+      },
       forget: async (ids) => {
         for (let at = 0; at < ids.length; at += forgottenMax)
           await run('forget', ...ids.slice(at, at + forgottenMax))

@@ -40,7 +40,7 @@ export interface Repository {
   ): Promise<string>
   read(file: string, id: string): Bytes
   /** Removes the locks of dead processes on this machine, and all that are older than half an hour. */
-  unlock(): Promise<void>
+  unlock(): Promise<{ readonly isStillLocked: boolean }>
   /** Deletes these snapshots, in any order. Rejects unless all are gone. */
   forget(ids: readonly string[]): Promise<void>
   /** Deletes the data that no snapshot has. Rejects if some of it cannot be deleted. */

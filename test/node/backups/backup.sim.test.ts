@@ -122,6 +122,13 @@ void t.test('a backup outlives the leader, and the machine that makes it', async
   t.equal(machinesRunning(cluster, 'db.service').length, 1)
 })
 
+void t.test('the locks that rebooted voters have left do not fail a backup', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  await f.addTarget(cluster)
+  for (const { name } of cluster.machines) cluster.repositories.locks.add(name)
+  t.same((await f.backUp(cluster)).retention, {})
+})
+
 void t.test('a partial or failed backup is no success, and raises alerts', async (t) => {
   const cluster = await volumes.startVolumeCluster(4, 1)
   const owner = await volumes.startWriter(cluster, `MachineID=${cluster.machines[3]!.id}`)

@@ -17,6 +17,8 @@ export class SimulatedRepositories {
   callMs = 20
   /** The ids of the snapshots that a list cannot load. */
   readonly unreadable = new Set<string>()
+  /** The machines whose dead processes have left a lock. Nothing can be deleted meanwhile. */
+  readonly locks = new Set<string>()
   /** The error of a call, if it fails. `file` is empty except for `write` and `read`. */
   failure: (call: string, machine: string, file: string) => ErrorCode | undefined = () => undefined
 
@@ -72,9 +74,14 @@ export class SimulatedRepositories {
           if (found?.file !== file) throw new JangadaError('JGD_BACKUP_DAMAGED', `no ${file}`)
           yield concat(found.chunks)
         },
-        unlock: async () => void (await open('unlock')),
+        unlock: async () => {
+          await open('unlock')
+          this.locks.delete(machine)
+          return { isStillLocked: this.locks.size > 0 }
+        },
         forget: async (ids) => {
           const repository = await open('forget')
+          if (this.locks.size > 0) throw new JangadaError('JGD_BACKUP_TARGET', `${url} is locked`)
           repository.snapshots = repository.snapshots.filter(({ id }) => !ids.includes(id))
         },
         prune: async () => void (await open('prune')),
