@@ -71,7 +71,7 @@ async function removeShop(): Promise<void> {
 async function runRound(name: string, disturb: () => Promise<unknown>, more?: () => string[]) {
   const sinceMs = Date.now()
   const text = `${name}, at a load of ${Math.round(loadavg()[0]!)}`
-  t.comment(`${timeText(sinceMs)} ${text}`)
+  process.stderr.write(`${timeText(sinceMs)} ${text}\n`)
   site.record({ kind: 'note', text })
   await disturb()
   const problems = await recover(site, more)
