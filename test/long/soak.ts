@@ -125,16 +125,18 @@ await t.test('the soak runs to its end', { timeout }, async (t) => {
   await recordInventories(site, 'after')
 })
 
-await orUndefined(recordEvents(site))
-const history = site.history()
-writeFileSync(path.join(directory, 'timeline.txt'), timeline(history))
-t.same(await saveJournals(site, directory), [], 'no node has crashed')
+await t.test('its history is sound', { timeout }, async (t) => {
+  await orUndefined(recordEvents(site))
+  const history = site.history()
+  writeFileSync(path.join(directory, 'timeline.txt'), timeline(history))
+  t.same(await saveJournals(site, directory), [], 'no node has crashed')
 
-for (const [name, violations] of Object.entries(check(history))) {
-  const assertion = assertions[name as Assertion]
-  for (const { sinceMs, text } of violations) t.comment(`${timeText(sinceMs)} ${text}`)
-  const [first] = violations
-  if (options.plant) t.ok(first, `it is not true that ${assertion}`)
-  else if (first === undefined) t.pass(assertion)
-  else t.fail(assertion, { timeline: timeline(history, first.sinceMs - 60_000, first.atMs) })
-}
+  for (const [name, violations] of Object.entries(check(history))) {
+    const assertion = assertions[name as Assertion]
+    for (const { sinceMs, text } of violations) t.comment(`${timeText(sinceMs)} ${text}`)
+    const [first] = violations
+    if (options.plant) t.ok(first, `it is not true that ${assertion}`)
+    else if (first === undefined) t.pass(assertion)
+    else t.fail(assertion, { timeline: timeline(history, first.sinceMs - 60_000, first.atMs) })
+  }
+})

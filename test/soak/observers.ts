@@ -34,17 +34,18 @@ export async function recordEvents(site: Site): Promise<void> {
 
 const node = '/proc/$(systemctl show --property MainPID --value jangada)'
 const pool = '/var/lib/docker/jangada/pool'
-const withoutBridges = `grep -vF "$(ip -brief link show type bridge | cut -d' ' -f1)"`
+/** An unused bridge stays for two minutes. The first inventory does not wait for that, and leaves the bridges out. */
+const bridge = /jgd-o[0-9a-f]{8}/
 
 /**
  * Each script prints one line for each item. They leave out what is kept on purpose: data that was set aside, the
- * bridges with their rules, which later containers use again, and the tables of the floating address.
+ * stamps of the last changes to a table, and the tables of the floating address, which remember connections for days.
  */
 const listings: Record<Resource, string> = {
   containers: "docker ps --all --format '{{.Names}}'",
   volumes: 'docker volume ls --quiet',
-  rules: `(nft --stateless list ruleset | sed '/^table .* jangada-floating/,/^}/d'; ip rule) | ${withoutBridges}`,
-  links: `ls /sys/class/net | ${withoutBridges}`,
+  rules: `nft --stateless list ruleset | sed '/^table .* jangada-floating/,/^}/d; /continue comment/d'; ip rule`,
+  links: 'ls /sys/class/net',
   snapshots: `if mountpoint -q ${pool}; then btrfs subvolume list ${pool} | sed '/ aside/d'; fi`,
   'loop devices': `if [ -e ${pool}.img ]; then losetup --associated ${pool}.img; fi`,
   secrets: "find /run/jangada -path '*/secrets/*' -type f",
@@ -56,9 +57,10 @@ type Inventory = Entry<'inventory'>
 
 async function takeInventory({ rack }: Site, host: string, stage: Inventory['stage']) {
   const shell = (script: string) => rack.sh(host, ['sh', '-c', script])
+  const counts = (item: string) => stage !== 'before' || !bridge.test(item)
   const items: Inventory['items'] = {}
   for (const [resource, script] of Object.entries(listings))
-    items[resource as Resource] = (await shell(script)).match(/\S.*/g) ?? []
+    items[resource as Resource] = (await shell(script)).match(/\S.*/g)?.filter(counts) ?? []
   const memoryMiB = Number(await shell(`awk '/^RssAnon/ { print int($2 / 1024) }' ${node}/status`))
   return { kind: 'inventory', atMs: Date.now(), stage, host, items, memoryMiB } satisfies Inventory
 }
