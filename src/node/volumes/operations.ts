@@ -45,6 +45,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
+import { readUpgrades } from '../cluster-state/maintenance.ts'
 import {
   commitAndAwaitApplied,
   decideAndCommit,
@@ -233,9 +234,12 @@ export class VolumeModel {
 
 export async function readPlannedReboot(store: RecordReader): Promise<PlannedReboot | undefined> {
   const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
-  const upgrade = await readLocalRecord(store, keyspace.upgrades, 'current')
-  for (const progress of [reboot, upgrade]) {
-    const { machine, turn, state } = progress?.value ?? {}
+  // A failed upgrade keeps its turn, while another one may reboot a machine.
+  const upgrades = (await readUpgrades(store)).toSorted(
+    (a, b) => Number(a.state === 'failed') - Number(b.state === 'failed'),
+  )
+  for (const progress of [reboot?.value, ...upgrades]) {
+    const { machine, turn, state } = progress ?? {}
     if (machine !== undefined && turn?.stage === 'reboot')
       return { machine, bootId: turn.bootId, isRunning: state === 'running' }
   }

@@ -18,6 +18,7 @@ import {
 } from '../../scenarios/compose-fixture.ts'
 import { restartNode, startRack } from '../../scenarios/rack-fixture.ts'
 import { startSwarm } from '../../bench/failover-swarm.ts'
+import { installTraefik } from '../../support/traefik.ts'
 import { answersOf, stackFile } from '../machines/swarm-answers.ts'
 
 t.setTimeout(1_800_000)

@@ -73,7 +73,6 @@ import { StandbyReview } from './standby-review.ts'
 import { failuresAfter, healthyWrites, refusalWrites, stepWrites } from './writes.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
-import { readUpgrades } from '../../cluster-state/maintenance.ts'
 
 /** How often deadlines are checked while there are sets or operations. */
 const checkEveryMs = 1000
