@@ -174,10 +174,7 @@ function readSpec(
   const steps = isTooLong
     ? []
     : readAllSteps(name, options, check.resolver, ownContainer, diagnostics)
-  const killModeLine = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
-  if (settings.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
-    diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
-  }
+  warnAboutKillMode({ killMode: settings.killMode, steps }, options, diagnostics)
   const untied = readUntiedPaths(options, settings, diagnostics.error)
   const runNeeds =
     run && withHostPaths(run, { ...settings, ...untied, line: plan.line }, options, diagnostics)
@@ -213,6 +210,16 @@ function readSpec(
     blobs: [...new Set(blobs.flat())],
     steps,
   }
+}
+
+function warnAboutKillMode(
+  { killMode, steps }: Pick<ContainerUnitSpec, 'killMode' | 'steps'>,
+  options: readonly LocatedOption[],
+  diagnostics: Diagnostics,
+): void {
+  if (killMode !== 'none' || steps.some(({ phase }) => phase === 'stop')) return
+  const line = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
+  diagnostics.warn(line, 'KillMode=none has no effect: the container is stopped anyway')
 }
 
 /** Adds the rules that depend on the container's image and volumes. */

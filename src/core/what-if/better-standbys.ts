@@ -11,7 +11,7 @@ import { type SchedulerState, schedulerStateYielding } from '../placement/schedu
 import type { Snapshot } from '../placement/types.ts'
 import type { VolumeSet } from '../records/schemas/volume.ts'
 import { hasSoundOwner, type Situation } from '../volumes/begin.ts'
-import { type Arrival, candidatesIn } from '../volumes/candidates.ts'
+import { type Arrival, candidatesIn } from './candidates.ts'
 import { countedStandbys, newStandbys } from '../volumes/standbys.ts'
 
 export interface CopiedSet {

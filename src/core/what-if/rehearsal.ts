@@ -25,7 +25,7 @@ import {
   type OperationRequest,
   type Situation,
 } from '../volumes/begin.ts'
-import { type Arrival, candidatesIn } from '../volumes/candidates.ts'
+import { type Arrival, candidatesIn } from './candidates.ts'
 import { copyOn, readyCopies } from '../volumes/standbys.ts'
 import type { Drain, LossFacts } from './types.ts'
 

@@ -37,7 +37,7 @@ import {
   unusedBundle,
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
-import { type Arrival, candidatesIn } from '../../core/volumes/candidates.ts'
+import { type Arrival, candidatesIn } from '../../core/what-if/candidates.ts'
 import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
 import { readyCopies } from '../../core/volumes/standbys.ts'
 import { failureDomain } from '../../core/voters/domain.ts'

@@ -403,14 +403,12 @@ export class VolumeAgent {
         return { set, ...(snapshot && { snapshot }), ...(error && { error }) }
       }),
       steps: steps.slice(0, volumeOperationsMax),
-      aside: aside
-        .slice(0, reportItemsMax)
-        .map(({ path, sinceMs, cause, volumes }) => ({
-          path,
-          sinceMs,
-          cause,
-          volumes: volumes.slice(0, volumesTogetherMax),
-        })),
+      aside: aside.slice(0, reportItemsMax).map(({ path, sinceMs, cause, volumes }) => ({
+        path,
+        sinceMs,
+        cause,
+        volumes: volumes.slice(0, volumesTogetherMax),
+      })),
     }
   }
 

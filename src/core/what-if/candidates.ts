@@ -4,9 +4,9 @@ import type { Capacity } from '../../base/units/resources.ts'
 import { Explainer } from '../placement/explain.ts'
 import type { SchedulerState } from '../placement/scheduler-state.ts'
 import type { SchedulerUnit } from '../placement/types.ts'
-import type { Candidate, Situation } from './begin.ts'
-import type { Bundle } from './bundles.ts'
-import { labelRefusalOf } from './label-rules.ts'
+import type { Candidate, Situation } from '../volumes/begin.ts'
+import type { Bundle } from '../volumes/bundles.ts'
+import { labelRefusalOf } from '../volumes/label-rules.ts'
 
 /** A bundle on its way to a machine. Its units are placed there only later, but need their room from now on. */
 export interface Arrival {
