@@ -5,7 +5,7 @@ import type { PowerRecord } from '../../../src/core/records/schemas/power.ts'
 
 const empty = { machine: { id: 'a', name: 'n1', metadata: {}, durable: true } } as PowerFacts
 const stepOf = (power: Omit<PowerRecord, 'sinceMs'>, facts: Partial<PowerFacts>, waitedMs = 0) =>
-  nextShutdownStep({ ...power, sinceMs: 1 }, { ...empty, ...facts }, waitedMs).kind
+  nextShutdownStep({ ...power, sinceMs: 1 }, { ...empty, upgrades: [], ...facts }, waitedMs).kind
 
 t.test(
   'a unit on the machine cancels an idle power-off, but only delays a manual one',

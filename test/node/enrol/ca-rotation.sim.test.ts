@@ -144,12 +144,13 @@ t.test('an attacker with the key of a retired CA cannot connect as a machine', a
   }
   await rotate(cluster)
   await waitUntilRotated(cluster)
-  for (const machine of cluster.machines) t.equal(await connect(machine), 'refused', machine.name)
+  for (const machine of cluster.machines)
+    t.equal(await connect(machine), 'key-refused', machine.name)
   // A node that has just started has not read the admitted keys yet, so it checks only that the current CA has signed
   // the certificate.
   victim.crash()
   victim.start()
   const listens = (): boolean => cluster.endpoints.listeners.has(`${victim.host}:${peerPort}`)
   t.ok(await cluster.runUntil(listens, timeoutMs))
-  t.equal(await connect(victim), 'refused')
+  t.equal(await connect(victim), 'key-refused')
 })
