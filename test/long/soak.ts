@@ -116,7 +116,8 @@ await t.test('the soak runs to its end', { timeout }, async (t) => {
   await waitForCopy(rack, 'shop_db')
   await removeShop()
   await recordInventories(site, 'before')
-  await site.run('jangada compose up')
+  // A rollback needs two revisions.
+  await site.run('jangada compose up --no-wait; date >key.txt; jangada compose up')
   await site.startClient()
   assert.ok(await runRound('a first backup', backUp), 'the shop is ready')
   await (options.plant ? plant() : soak())

@@ -48,8 +48,6 @@ const durationsMs = [
 
 export interface Round {
   readonly operation: string
-  /** The machine on which the operator types. */
-  readonly host: string
   readonly target: Role
   readonly faults: readonly { name: string; victims: Role[]; afterMs: number; lastsMs: number }[]
 }
@@ -74,7 +72,7 @@ export function* planRounds(
         lastsMs: random.integer(shortestMs, longestMs),
       }
     })
-    yield { operation, host: random.pick(clusterHosts), target: random.pick(roles), faults }
+    yield { operation, target: random.pick(roles), faults }
   }
 }
 
@@ -95,13 +93,16 @@ export async function playRound(site: Site, faults: Faults, round: Round): Promi
   const hostOf = await readRoles(site)
   site.record({ kind: 'note', text: `roles: ${JSON.stringify(hostOf)}` })
   const { script, undo } = operations[round.operation]!
+  const hostsOf = (victims: readonly Role[]) => [...new Set(victims.map((role) => hostOf[role]))]
+  // The first fault spares the operator's machine if it can. Otherwise, many operations would never begin.
+  const host = hostsOf(round.faults[0]!.victims).at(-1)!
   const attempt = (text: string, name?: string) =>
-    site.attempt(round.host, text.replace('TARGET', hostOf[round.target]), name)
+    site.attempt(host, text.replace('TARGET', hostOf[round.target]), name)
 
   const command = attempt(script, round.operation)
   for (const { name, victims, afterMs, lastsMs } of round.faults) {
     await sleep(afterMs)
-    await faults.inject(name, [...new Set(victims.map((role) => hostOf[role]))], lastsMs)
+    await faults.inject(name, hostsOf(victims), lastsMs)
   }
   await command
   if (undo !== undefined)
