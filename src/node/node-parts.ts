@@ -2,8 +2,10 @@
 import { isJangadaError, JangadaError } from '../base/errors.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import { Agent } from './agent/agent.ts'
+import { probeEngineCall } from './agent/engine/probe-call.ts'
 import { execCall, execInputCall } from './agent/exec/exec.ts'
 import { probeAddressCall } from './agent/floating-addresses.ts'
+import { proposeImageCall, recordFirstImage } from './agent/images/first-images.ts'
 import type { NameService } from './agent/overlay/name-service.ts'
 import { inspectionHandler } from './agent/status/inspection.ts'
 import { usageCall } from './agent/status/usage.ts'
@@ -108,6 +110,8 @@ export function handlersOf(context: PartContext, parts: Parts): readonly Handler
     findNeedsHandler(context.engine.containers, context.host),
     inspectionHandler(inspect),
     handle(bootsCall, () => ({ wallMs: clock.wallMs(), boots: boots() })),
+    handle(probeEngineCall, async () => !(await context.engine.containers.probeEngine())),
+    handle(proposeImageCall, (image, { peer }) => recordFirstImage(store, peer.machineId, image)),
     handle(wakeCall, wake),
     handle(probeAddressCall, ({ address }) => agent().floatingAddresses.findUser(address)),
     handle(addressesInUseCall, (addresses) => agent().addressesInUse(addresses)),
@@ -167,6 +171,7 @@ export function createAgent(context: PartContext, parts: Parts): Agent {
       loadImage: (...args) => archives.load(...args),
     },
     copyImage: (...args) => parts.peerImages.copy(...args),
+    proposeImage: (proposal) => core.forwarder.callLeader(proposeImageCall, proposal),
     volumeAgent: parts.volumes,
     jobReports: parts.jobs,
     heartbeats: core.heartbeatTransport(),
@@ -219,6 +224,7 @@ function createApiContext(context: PartContext, parts: Parts, agent: Agent): Api
     entropy,
     log,
     acme,
+    bootId: context.bootId,
     machineName: agentPorts.facts.name,
     version: agentPorts.facts.version,
     ...(program && { program }),

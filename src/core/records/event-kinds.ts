@@ -116,7 +116,6 @@ const eventKinds = {
   'machine.reboot-changed': 'public',
   'machine.reboot-failed': () => 'a rolling reboot has stopped',
   'machine.reboot-waiting': () => 'a rolling reboot cannot continue yet',
-  'machine.refused': () => 'an operator has refused a machine',
   'machine.requests-deleted': 'public',
   'machine.seen-off': 'public',
   'machine.shutting-down': 'public',
@@ -210,6 +209,7 @@ const eventKinds = {
   'unit.rollback-failed': ({ unit }) => `${unit} cannot be rolled back`,
   'unit.rolled-back': ({ unit }) => `${unit} was rolled back`,
   'unit.scaled': ({ unit }) => `${unit} was scaled`,
+  'unit.secrets-unconfirmed': 'public',
   'unit.start-limit-hit': ({ unit }) => `${unit} fails repeatedly`,
   'unit.submitted': 'public',
   'unit.unhealthy': 'public',
@@ -218,7 +218,6 @@ const eventKinds = {
   'upgrade.changed': 'public',
   'upgrade.done': 'public',
   'upgrade.failed': () => 'an upgrade has stopped',
-  'upgrade.incomplete': 'public',
   'upgrade.reboot': 'public',
   'upgrade.waiting': () => 'an upgrade cannot continue yet',
 

@@ -60,7 +60,7 @@ export interface Situation extends Machines {
   readonly elsewhere?: string | undefined
   /** The operation that is replacing the live data on the volumes' machine. */
   readonly installation?: VolumeOperation | undefined
-  /** Only for the leader's own operations. An operator's request overrides it. */
+  /** Once its machine is lost, only the leader's own operations know it: an operator need not wait for that machine. */
   readonly reboot?: PlannedReboot | undefined
 }
 
@@ -179,13 +179,24 @@ export function newOperation(
     volumes: [...new Set([...records.map(({ name }) => name), ...imported])].toSorted(),
     unseen: records.flatMap(({ name, state }) => (state === undefined ? name : [])),
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
-    ...(keepsSet && { set: whole.id }),
+    ...(keepsSet ? { set: whole.id } : wantedLabelsOf(bundle)),
     ...(policy && { policy }),
     ...(interrupts && { interrupts }),
     ...(outlastsLosses && { outlastsLosses }),
     ...((outlastsLosses || hasLiveWriter(situation)) && { needsStopReport: true }),
     ...(request.backupTask && { backupTask: request.backupTask }),
   }
+}
+
+/** Keeps an operation's record small. */
+const labelsCharactersMax = 16_384
+
+function wantedLabelsOf({ users }: Bundle): Pick<NewOperation, 'labels'> {
+  const entries = users.flatMap(({ volumeLabels = {} }) => Object.entries(volumeLabels))
+  const labels = Object.fromEntries(entries)
+  return entries.length > 0 && JSON.stringify(labels).length <= labelsCharactersMax
+    ? { labels }
+    : {}
 }
 
 function requireIdle(

@@ -151,22 +151,15 @@ export class Agent {
     const containers = countEngineCalls(options.containers, options.metrics)
     const processId = toHex(options.entropy.bytes(processIdBytes))
     this.#options = { ...options, containers, processId, signal: this.#stop.signal }
-    const { clock, log, host } = options
+    const { log, host } = options
     this.#hostFacts = once(() => host.facts())
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
     this.#placedUnits = this.#createPlacedUnits()
     this.#resources = this.#createResources()
-    this.#engineWatch = new EngineWatch({
-      containers,
-      clock,
-      log,
-      onChange: (cause) => this.#reconcile(cause),
-      onConnected: (info) => this.#engineConnected(info),
-      onOutOfMemory: (container) => this.#reporter.onOutOfMemory(container),
-    })
+    this.#engineWatch = this.#createEngineWatch()
     this.#foreignContainers = new ForeignContainers(options)
     this.#hostPorts = new HostPorts(options)
-    this.#unitSecrets = new UnitSecrets(options)
+    this.#unitSecrets = this.#createUnitSecrets()
     this.#reporter = this.#createReporter()
     this.#dataMounts = new DataMounts({
       ...options,
@@ -442,6 +435,7 @@ export class Agent {
     const addresses = new UnitAddresses({
       ...options,
       lastAckedSentAtMs: () => this.#heartbeatLoop.lastAckedSentAtMs,
+      onStranded: () => this.#reconcile('work'),
       onEncryptionChange: () => this.#registration.request(),
       onEvent: (event) => void this.#writeEvent(event),
     })
@@ -458,6 +452,22 @@ export class Agent {
       }),
       unused: new UnusedResources({ ...options, removeUnused }),
     }
+  }
+
+  #createEngineWatch(): EngineWatch {
+    return new EngineWatch({
+      ...this.#options,
+      onChange: (cause) => {
+        this.#machineConditions.onListing()
+        this.#reconcile(cause)
+      },
+      onConnected: (info) => this.#engineConnected(info),
+      onOutOfMemory: (container) => this.#reporter.onOutOfMemory(container),
+    })
+  }
+
+  #createUnitSecrets(): UnitSecrets {
+    return new UnitSecrets({ ...this.#options, onEvent: (event) => void this.#writeEvent(event) })
   }
 
   #createReporter(): UnitReporter {
@@ -679,6 +689,7 @@ export class Agent {
       containers,
       pull: this.#imageGc.pull,
       copyImage: this.#imageGc.remembering(copyImage),
+      proposeImage: this.#options.proposeImage,
       attachments: this.#attachments,
       clock,
       host,
@@ -780,6 +791,7 @@ export class Agent {
         clusterId,
         bootId: actionRunner.bootId,
         nowMs,
+        wallMs: clock.wallMs(),
         desired: byKind.containerUnits,
         containers:
           containers && this.#withoutSecrets(this.#stuckContainers.excludeStuck(containers)),
@@ -787,7 +799,7 @@ export class Agent {
         history: this.#history,
         reported,
         work,
-        fenced: this.#fence.fenced,
+        interrupted: this.#fence.fenced.union(this.#resources.addresses.stranded.ids),
       },
       hostDependencies(byKind.host),
     )
@@ -806,16 +818,22 @@ export class Agent {
     const isUnreported = (unit: UnitName) => result.history.has(unit) && !unitStates.has(unit)
     if (containers !== undefined)
       this.#previousStates = new Map([...reported].filter(([unit]) => isUnreported(unit)))
-    const { addresses, jobInstances } = this.#resources
-    addresses.setStates(this.#reports.states)
-    if (containers) addresses.proxyRoutes.setUnits([...unitStates.keys()])
-    if (containers) addresses.accessLog.setUnits([...unitStates.keys()], this.runs.list())
+    this.#updateOverlay([...unitStates.keys()])
+    const { jobInstances } = this.#resources
     for (const action of result.actions) actionRunner.carryOut(action)
     if (containers) jobInstances.update(desired, containers, result.history, reported)
     if (hasChanged) this.#reportLoop.sendSoon()
     this.#foreignContainers.report(result.foreignContainerIds)
     metrics.gauge('jangada_agent_units', unitStates.size)
     this.#scheduleReconcile([result.nextReconcileMs, hostResult.nextReconcileMs], nowMs)
+  }
+
+  #updateOverlay(units: readonly UnitName[]): void {
+    const { addresses } = this.#resources
+    addresses.setStates(this.#reports.states)
+    if (!this.isEngineReachable) return
+    addresses.proxyRoutes.setUnits(units)
+    addresses.accessLog.setUnits(units, this.runs.list())
   }
 
   #scheduleReconcile(timesMs: readonly (number | undefined)[], nowMs: number): void {

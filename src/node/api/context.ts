@@ -55,6 +55,8 @@ export interface ApiContext {
   readonly machineId: MachineId
   /** This machine's name. */
   readonly machineName: string
+  /** The id of this machine's current boot. Absent only in tests. */
+  readonly bootId?: string
   /** The port of the TLS listener. Absent only in tests. */
   readonly apiPort?: number
   /** The version of the program, for example `0.1.0`. */
@@ -155,7 +157,7 @@ export interface ApiContext {
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: ProgramManager
-  /** Stores the binaries of a mixed cluster. Absent only in tests. */
+  /** Stores the files of an upgrade for the boot nodes. Absent only in tests. */
   readonly bootFiles?: BootFileStore
   /** The static files served to browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles

@@ -1,9 +1,9 @@
 /**
  * A real Traefik finds the containers of other projects by their labels, on three hosts. The Docker CLI and Traefik
- * read the same from the cluster's socket as from a real Swarm. The test needs a Traefik 2.11 or 3 binary,
- * for example from conda-forge:
+ * read the same from the cluster's socket as from a real Swarm. It uses conda-forge's Traefik 3, unless you name another
+ * binary, from 2.11 on:
  *
- *     npm run test:long -- traefik PATH      (as root)
+ *     npm run test:long -- traefik [PATH]      (as root)
  */
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
@@ -18,10 +18,11 @@ import {
 } from '../../scenarios/compose-fixture.ts'
 import { restartNode, startRack } from '../../scenarios/rack-fixture.ts'
 import { startSwarm } from '../../bench/failover-swarm.ts'
+import { installTraefik } from '../../support/traefik.ts'
 import { answersOf, stackFile } from '../machines/swarm-answers.ts'
 
 t.setTimeout(1_800_000)
-const binary = path.resolve(process.argv[2] ?? 'traefik')
+const binary = path.resolve(process.argv[2] ?? `${await installTraefik()}/traefik`)
 const version = /Version:\s+v?(\S+)/.exec(
   execFileSync(binary, ['version'], { encoding: 'utf8' }),
 )?.[1]

@@ -139,6 +139,7 @@ export class AgentFixture {
       }),
       socketServer: new SimulatedSocketServer(),
       blobs: this.blobs,
+      proposeImage: () => Promise.reject(new Error('no leader')),
       copyImage: async () => false,
       machineId: ownId,
       clusterId: cluster,

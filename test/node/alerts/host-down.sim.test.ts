@@ -3,8 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { latencyBoundsMs } from '../../../src/base/network/requests.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
+import type { TimeSeries } from '../../../src/core/metrics/history.ts'
 import { parseBackendName, routerNameOf } from '../../../src/core/proxy/names.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import { alertTimers } from '../../../src/core/records/keyspace.ts'
@@ -30,7 +32,7 @@ const blog = (seconds: number) => ({
 })
 const on = (name: string) => ({ placement: { constraints: [`node.hostname == ${name}`] } })
 
-async function start(t: Test, machines: 1 | 3) {
+async function start(t: Test, machines: 1 | 2 | 3) {
   const cluster = new SimulatedCluster({
     seed: 3,
     shape: { machines, voters: 3 },
@@ -307,12 +309,53 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   const { engine } = cluster.machines.find((each) =>
     each.engine.running.some(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service'),
   )!
+  // Just after a listing, the agent needs longest to notice the hang.
+  const listings = t.capture(engine, 'list', engine.list.bind(engine))
+  await cluster.runUntil(() => listings.calls.length > 0, 20_000)
+  await cluster.runFor(100)
+  // As on a machine without a proxy, the leader's question for the counts does not wait for this engine.
+  engine.exec = () => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no proxy'))
   engine.hang()
-  for (let second = 0; second < 90 && !isHanging; second += 1) {
-    await cluster.runFor(1000)
-    isHanging = (await cli('ps shop')).includes('unknown')
+  isHanging = true
+  await cluster.runFor(18_000)
+  t.match(await cli('ps shop'), 'unknown')
+  t.notMatch(await cli('events'), '5xx')
+  engine.resume()
+  await cluster.runFor(10_000)
+  t.match(await cli('events'), '5xx', 'errors count again when the engine answers')
+})
+
+t.test('a proxy that is not measured shows in the history, and removes no replica', async (t) => {
+  const { cluster, cli, up } = await start(t, 2)
+  await up('shop', { web: { ...site('shop'), deploy: { replicas: 3, ...on('m1') } } })
+  sendRequests(cluster, () => false)
+  await cluster.runFor(35_000)
+  const unmeasuredProxies = async () => {
+    const { series } = await request<TimeSeries>(
+      cluster,
+      'GET',
+      '/v1/hosts/shop.test/requests/history',
+    )
+    return series['unmeasuredProxies']?.findLast((count) => count !== null)
   }
-  t.ok(isHanging)
-  await cluster.runFor(8000)
-  t.notMatch(await cli('status'), '5xx')
+  t.equal(await unmeasuredProxies(), 0)
+  const [first, ...others] = cluster.machines
+  const silent = others.find(({ proxy }) => proxy.routesText !== undefined)!
+  silent.engine.hang()
+  await cluster.runFor(45_000)
+  t.equal(await unmeasuredProxies(), 1, 'its engine hangs')
+  t.match(
+    await cli('service autoscale set shop/web --max 5 --requests 1000 --down-after 0s'),
+    'exit code 0',
+  )
+  silent.crash()
+  await cluster.runFor(35_000)
+  t.equal(await unmeasuredProxies(), 1, 'its node is gone')
+  const replicas = first!.engine.running.filter(({ labels }) =>
+    readLabels(labels)?.unit.startsWith('shop-web'),
+  )
+  t.equal(replicas.length, 3)
+  silent.losePower()
+  await cluster.runFor(15_000)
+  t.equal(await unmeasuredProxies(), 0, 'it is off')
 })

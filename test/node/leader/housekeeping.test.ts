@@ -9,6 +9,8 @@ import {
   eventKey,
   events,
   nonces,
+  sealedKeys,
+  tokens,
   units,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
@@ -85,6 +87,26 @@ t.test(
   },
 )
 
+t.test('a token without a name is deleted when it has expired by both clocks', async (t) => {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const { value: first } = (await listRecords(store, tokens, 'local'))[0]!
+  const cases = Object.entries({
+    short: { createdMs: 0, expiresMs: hourMs },
+    long: { createdMs: 0, expiresMs: 100 * hourMs },
+    named: { createdMs: 0, expiresMs: hourMs, name: 'alice' },
+    valid: { createdMs: wallMs, expiresMs: wallMs + hourMs },
+  }).map(([title, fields], at) => ({ title, fields, id: String(at).repeat(16) }))
+  for (const { fields, id } of cases) store.put(tokens.put({ ...first, ...fields, id }, id))
+  const keptAt = async (hours: number): Promise<string[]> => {
+    await runRoundAt(hours * hourMs)
+    return cases.filter(({ id }) => store.store.get(tokens.key(id))).map(({ title }) => title)
+  }
+  t.same(await keptAt(0), ['short', 'long', 'named', 'valid'], 'the wall clock may be ahead')
+  t.same(await keptAt(24), ['short', 'long', 'named', 'valid'])
+  t.same(await keptAt(25), ['long', 'named', 'valid'])
+  t.same(await keptAt(124), ['named', 'valid'])
+})
+
 t.test('an old crash record is deleted, however many recent records sort before it', async (t) => {
   const { store, runRoundAt } = await startHousekeeping(t)
   const putCrash = (unit: string, atMs: number): void =>
@@ -136,6 +158,17 @@ async function setUpDepartedMachine(t: Test, changes: { readonly silent?: true }
   }
   return { store, isAdmittedAfterRoundAt }
 }
+
+t.test("a removed machine's copies of the cluster's keys are deleted", async (t) => {
+  const { store, isAdmittedAfterRoundAt } = await setUpDepartedMachine(t, {})
+  const others = await listRecords(store, sealedKeys, 'local')
+  t.equal(others.length, 2)
+  for (const { value } of others)
+    store.put(sealedKeys.put({ ...value, machineId: ids.n2 }, value.name, ids.n2))
+  await isAdmittedAfterRoundAt(0)
+  await isAdmittedAfterRoundAt(hourMs)
+  t.same(await listRecords(store, sealedKeys, 'local'), others)
+})
 
 for (const changes of [{}, { silent: true }] as const) {
   const titlePrefix = 'silent' in changes ? 'a silent' : 'a'
@@ -194,7 +227,7 @@ async function setUpWaitingMachines(t: Test) {
 
 t.test('the oldest requests are deleted when too many machines wait for admission', async (t) => {
   const { store, runRoundAt, ask, has } = await setUpWaitingMachines(t)
-  const decided = [ask(1, 'approved'), ask(2, 'refused'), ask(3, 'joined')]
+  const decided = [ask(1, 'approved'), ask(3, 'joined')]
   // The later requests have the lower ids.
   const flood = Array.from({ length: 1024 + 600 }, (_, at) => ask(5000 - at))
   await runRoundAt(0)

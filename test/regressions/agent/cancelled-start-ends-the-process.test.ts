@@ -22,6 +22,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     engineContainerName: () => undefined,
     containers,
     pull: (...all) => containers.pull(...all),
+    proposeImage: () => Promise.reject(new Error('no leader')),
     copyImage: async () => false,
     attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
@@ -33,7 +34,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     prepare: () => Promise.resolve(),
     secrets: {
       addToContainer: (container) => Promise.resolve(container),
-      findProblem: () => Promise.resolve(undefined),
+      fetchAhead: () => Promise.resolve(undefined),
       redact: (_unit, text) => text,
     },
     blobs: {

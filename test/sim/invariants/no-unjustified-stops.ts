@@ -4,14 +4,17 @@
  * - A user has stopped a unit in its `Requires=`.
  * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
  * - The unit is an instance of a job and has timed out.
+ * - It is unhealthy, and its unit has `RestartUnhealthy=true`.
  * - Its post-start hooks have not succeeded.
+ * - Its address is outside the subnet of its machine.
  * - Another container on the machine runs the same unit.
  * - The machine is about to reboot for an upgrade, or to be switched off.
  */
 import type { ContainerFacts } from '../../../src/base/units/engine-facts.ts'
 import { fencingTimeoutMsMin } from '../../../src/base/units/fencing-times.ts'
+import { isContainerAddress } from '../../../src/core/network/subnets.ts'
 import { postStartSuffix, readLabels } from '../../../src/core/reconcile/labels.ts'
-import { placements, units } from '../../../src/core/records/keyspace.ts'
+import { overlaySubnets, placements, units } from '../../../src/core/records/keyspace.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedMachine } from '../machine.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
@@ -34,7 +37,9 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       const isFenced = gaps.overdue.has(container.id) || isPastDeadline(machine, container)
       const usesFencing = owner.fence !== undefined
       if (usesFencing && isFenced) return
+      if (isReplacedAsUnhealthy(records, container, owner.unit)) return
       if (hasTimedOut(records, container, machine)) return
+      if (owner.overlay && isOutsideSubnet(records, machine, owner.overlay.address)) return
       if (requiresStoppedUnit(records, machine, owner.unit)) return
       // If two containers run the same unit, the agent may stop either.
       const hasSecondCopy = otherContainers
@@ -56,6 +61,25 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
       assertHolds(!shouldRun, name, text)
     },
   }
+}
+
+function isReplacedAsUnhealthy(
+  records: SimulatedCluster['records'],
+  { health }: ContainerFacts,
+  unit: string,
+): boolean {
+  const file = records.units.items.get(units.key(unit))?.value.file ?? ''
+  return health?.status === 'unhealthy' && /^RestartUnhealthy=true$/m.test(file)
+}
+
+function isOutsideSubnet(
+  records: SimulatedCluster['records'],
+  machine: SimulatedMachine,
+  address: string,
+): boolean {
+  const item = records.get(overlaySubnets.key(machine.id))
+  const subnet = item && overlaySubnets.read(item)?.value.subnet
+  return subnet !== undefined && !isContainerAddress(subnet, address)
 }
 
 /** True if the unit requires a stopped unit on the same machine, directly or through other units. */

@@ -7,7 +7,7 @@ import type { ConditionType, MachineRecord } from '../../records/schemas/machine
 import { type Finding, finding, findingOfCondition, groupFindings } from './finding.ts'
 import type { Inspection } from './inspection.ts'
 import { checkMachine } from './machine.ts'
-import type { JudgedRoute } from '../../../base/network/route-health.ts'
+import { type JudgedRoute, outagesIn } from '../../../base/network/route-health.ts'
 
 export interface CheckedCluster {
   readonly machines: readonly MachineRecord[]
@@ -22,6 +22,8 @@ export interface CheckedCluster {
   readonly routes: readonly JudgedRoute[]
   /** The services and operations that have passed their deadlines. */
   readonly stalled: readonly string[]
+  /** The rolling reboot and the upgrades that have failed, with the commands that continue them. */
+  readonly stopped: readonly { readonly kind: string; readonly commands: string }[]
   /** The short ids of machines in unit files, each with one of its units. */
   readonly shortIds: ReadonlyMap<string, string>
 }
@@ -56,6 +58,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
   return groupFindings([
     ...checkWholeCluster(cluster, ready),
     ...checkApplications(cluster),
+    ...checkMaintenance(cluster),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
     ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
@@ -152,14 +155,28 @@ function* checkWholeCluster(
 
 /** All routes share one finding, so that they cannot displace those of the machines. It ends up in bug reports, so it has no host name. */
 function* checkApplications({ routes, stalled }: CheckedCluster): Generator<Finding> {
-  const [first, ...others] = routes.filter(({ state }) => state === 'down')
+  const [first, ...others] = outagesIn(routes)
   if (first?.cause !== undefined) {
     const more = others.length === 0 ? '' : `; "jangada hosts" lists ${others.length} more`
-    const problem = `a host name of ${first.owner} is down: ${first.cause.text}${more}`
-    yield finding('error', 'HostDown', problem, first.cause.next)
+    const problem = `a host name of ${first.owner} is ${first.state}: ${first.cause.text}${more}`
+    yield finding(
+      'error',
+      first.state === 'down' ? 'HostDown' : 'HostErrors',
+      problem,
+      first.cause.next,
+    )
   }
   if (stalled.length > 0)
     yield finding('warning', 'Stalled', `no progress with ${listNames(stalled)}`, 'jangada status')
+}
+
+/** The reason may be the text of a worker, so the finding only says where to read it. */
+function* checkMaintenance({ stopped }: CheckedCluster): Generator<Finding> {
+  for (const { kind, commands } of stopped) {
+    const status = kind === 'reboot' ? 'jangada machine reboot' : 'jangada cluster upgrade status'
+    const next = `correct what "${status}" shows, and run ${commands}`
+    yield finding('warning', `MaintenanceStopped:${kind}`, `the rolling ${kind} has stopped`, next)
+  }
 }
 
 function* checkBackups({ hasTarget, volumes, leftOut }: UnsavedData): Generator<Finding> {

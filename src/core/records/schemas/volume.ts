@@ -1,6 +1,6 @@
 /** The records with which volumes move and are copied. `docs/decisions/volumes.md` describes the model. */
 import * as Type from 'typebox'
-import { copiesMax } from '../../../base/units/volume-policy.ts'
+import { copiesMax, asideCauses } from '../../../base/units/volume-policy.ts'
 import { count, hexId, registryDigest, text, timeMs, version } from '../fields.ts'
 
 /** One transaction changes the records of all volumes that stay together. */
@@ -100,6 +100,8 @@ export const volumeOperationSchema = Type.Object({
   imported: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
   /** The volumes that no agent has seen yet. Only these may turn out not to exist. */
   unseen: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
+  /** By volume: the labels that its units ask for. The engine can set labels only when it creates a volume. */
+  labels: Type.Optional(Type.Record(Type.String(), Type.Record(Type.String(), Type.String()))),
   from: hexId,
   to: hexId,
   /** The set whose snapshot becomes the tree. Without it, the volumes are copied one by one. */
@@ -190,7 +192,12 @@ export const volumeStoreSchema = Type.Object({
   lastRounds: Type.Optional(Type.Array(lastRound, { maxItems: volumeSetsMax })),
   /** Data that was set aside. */
   aside: Type.Array(
-    Type.Object({ path: text, volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }) }),
+    Type.Object({
+      path: text,
+      sinceMs: timeMs,
+      cause: Type.Enum(asideCauses),
+      volumes: Type.Array(volumeName, { maxItems: volumesTogetherMax }),
+    }),
     { maxItems: reportItemsMax },
   ),
 })

@@ -2,7 +2,11 @@
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
-import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
+import {
+  type ContainerSpec,
+  type NetworkSpec,
+  projectLabel,
+} from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import { loopbackResolverOf } from '../../../base/network/overlay.ts'
@@ -40,21 +44,28 @@ import { LocalProxies, type LocalProxiesOptions } from './local-proxies.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
 import { AccessLogRotation, type AccessLogRotationOptions } from '../logs/access-log-rotation.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
+import { StrandedContainers, type StrandedContainersOptions } from './stranded-containers.ts'
 import { Withdrawals, type WithdrawalsOptions } from './withdrawals.ts'
 
 const proxyPollMs = 250
 /** Each network needs a watch. A worker's watches and heartbeats share a connection with at most 4,096 open calls. */
 const networksMax = 1024
-const projectLabel = 'com.docker.compose.project'
 
 export interface UnitAddressesOptions
   extends
     Omit<
       MachineOverlayOptions,
-      'view' | 'avoid' | 'usedMachines' | 'prepareBridges' | 'onPortsApplied' | 'restoreExemptions'
+      | 'view'
+      | 'avoid'
+      | 'usedMachines'
+      | 'prepareBridges'
+      | 'onPortsApplied'
+      | 'onReady'
+      | 'restoreExemptions'
     >,
     Pick<LocalProxiesOptions, 'lastContainerList'>,
     Pick<AccessLogRotationOptions, 'accessLogFiles'>,
+    Pick<StrandedContainersOptions, 'onStranded'>,
     Pick<WithdrawalsOptions, 'askUnconfirmed'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'fetchLogin' | 'proxyFiles' | 'plainPort'> {
   readonly containers: LocalProxiesOptions['containers'] & AccessLogRotationOptions['containers']
@@ -70,6 +81,7 @@ export class UnitAddresses {
   readonly localProxies: LocalProxies
   readonly machineOverlay: MachineOverlay
   readonly localNetworks: LocalNetworks
+  readonly stranded: StrandedContainers
   readonly #options: UnitAddressesOptions
   readonly #withdrawals: Withdrawals
   readonly #file: AddressFile
@@ -129,6 +141,7 @@ export class UnitAddresses {
       localProxies: this.localProxies,
       localNetworks: this.localNetworks,
     })
+    this.stranded = new StrandedContainers({ ...options, status: () => this.machineOverlay.status })
     this.machineOverlay = new MachineOverlay({
       ...options,
       view,
@@ -138,6 +151,7 @@ export class UnitAddresses {
         this.#updateNames()
       },
       onPortsApplied: () => resets.refresh(),
+      onReady: () => this.stranded.check(),
       usedMachines: () => this.localNetworks.machines(),
       prepareBridges: () => this.#prepareTask.request(),
       restoreExemptions: () => this.#exemptionsTask.request(),
@@ -161,6 +175,7 @@ export class UnitAddresses {
     )
     this.#prepared = new Set(running.flatMap(({ id, state }) => (state === 'running' ? id : [])))
     if (hasNew) this.#onEngineChange()
+    this.stranded.check()
     const listed = running.flatMap(addressUseOf)
     const isFirst = this.#listed === undefined
     this.#listed = new Set(listed.map(({ address }) => address))

@@ -57,6 +57,8 @@ import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
 import { Runner } from '../runner.ts'
+import { findReplacingMachine } from '../../../core/upgrade/requests.ts'
+import type { Upgrades } from '../../../core/upgrade/upgrades.ts'
 
 /**
  * How long a new leader waits for the heartbeat tables of the other members before it declares any machine
@@ -98,6 +100,8 @@ export interface LivenessOptions {
 export class LivenessController {
   readonly #options: LivenessOptions
   readonly #machines: ChangeTrackingView<MachineRecord, [string]>
+  /** Kept for one revision of the store, because a check needs them for each machine. */
+  #knownUpgrades: { readonly revision: number; readonly all: Upgrades } | undefined
   /** Machines for which "lost" is being written: their heartbeats are no longer acknowledged. */
   readonly #declaringLost = new Set<MachineId>()
   /** The Raft member id that each machine reports (0 for none), and since when. */
@@ -389,13 +393,8 @@ export class LivenessController {
 
   /** The record of the upgrade gives its machine time, because a busy node may exit before it has announced its stop. */
   #upgradeEndMs(id: MachineId): number {
-    const { context, leaderTerm, table } = this.#options
-    const item = context.store.member.store.get(upgrades.key('current'))
-    const upgrade = item && upgrades.read(item)?.value
-    if (upgrade === undefined) return 0
-    const isBinaryTurn =
-      upgrade.machine === id && upgrade.image === undefined && upgrade.state !== 'failed'
-    if (!isBinaryTurn && upgrade.missedBinary?.machine !== id) return 0
+    const { leaderTerm, table } = this.#options
+    if (!this.#upgrades().some((each) => findReplacingMachine(each) === id)) return 0
     return (table.lastHeartbeatMs(id) ?? leaderTerm.electedMs) + upgradeSilenceMs
   }
 
@@ -415,13 +414,23 @@ export class LivenessController {
     return false
   }
 
+  #upgrades(): Upgrades {
+    const { store } = this.#options.context.store.member
+    if (this.#knownUpgrades?.revision !== store.revision) {
+      const outcome = store.range(upgrades.range)
+      const items = outcome.kind === 'range' ? outcome.result.items : []
+      const all = items.flatMap((item) => upgrades.read(item)?.value ?? [])
+      this.#knownUpgrades = { revision: store.revision, all }
+    }
+    return this.#knownUpgrades.all
+  }
+
   #maintenance(): Maintenance {
     const { store } = this.#options.context.store.member
     const reboot = store.get(reboots.key('current'))
-    const upgrade = store.get(upgrades.key('current'))
     return {
       reboot: reboot && reboots.read(reboot)?.value,
-      upgrade: upgrade && upgrades.read(upgrade)?.value,
+      upgrades: this.#upgrades(),
     }
   }
 
@@ -430,7 +439,8 @@ export class LivenessController {
     const stored = this.#machines.get(id)
     if (stored === undefined || this.#declaringLost.has(id)) return
     const lastHeartbeatMs = table.lastHeartbeatMs(id)
-    const sinceMs = silenceStartMs(this.#livenessOf(id), leaderTerm.electedMs, lostMs)
+    const liveness = this.#livenessOf(id)
+    const sinceMs = silenceStartMs(liveness, leaderTerm.electedMs, lostMs)
     const silentMs = Math.round(nowMs - sinceMs)
     this.#declaringLost.add(id)
     try {
@@ -439,9 +449,10 @@ export class LivenessController {
       // stage of a power-off, report it as lost.
       const isOff = power?.state === 'off'
       const record = afterLoss(isOff ? stored.value : machine, context.clock.wallMs())
+      if (!isOff && table.hasAnnouncedShutdown(id)) record.hasShutDown = true
       const isReachable = this.#probes.didRespond(id, lastHeartbeatMs)
       const isRebooting = plannedAbsence(machine, this.#maintenance()) === 'rebooting'
-      const loss = isRebooting ? rebootEvent(machine) : lostEvent(machine, silentMs, isReachable)
+      const loss = isRebooting ? rebootEvent(machine) : lostEvent(record, silentMs, isReachable)
       const event = isOff ? offEvent(machine) : loss
       const isCancelled = power?.state === 'draining' && power.cause === 'operator'
       const events = isCancelled ? [event, powerOffCancelledEvent(machine)] : [event]
@@ -457,7 +468,9 @@ export class LivenessController {
       })
       // Another write changed the record first: the machine has just registered, or was removed.
       if (!written.succeeded) return
-      if (!isOff) context.log.warn('machine lost', { machine: id, silentMs })
+      const { pauseMs, agentSilenceMs } = liveness
+      const fields = { machine: id, silentMs, isReachable, pauseMs, agentSilenceMs }
+      if (!isOff) context.log.warn('machine lost', fields)
       // Wait until the view shows the change. Until then, heartbeats would still be acknowledged.
       while ((this.#machines.revision ?? 0) < written.revision && !leaderTerm.signal.aborted) {
         await sleep(context.clock, 1, leaderTerm.signal)
@@ -501,10 +514,14 @@ function flappingEvents(before: MachineRecord, after: MachineRecord): NewEvent[]
 
 /** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */
 function lostEvent(
-  { id, name }: MachineRecord,
+  { id, name, hasShutDown, drain }: MachineRecord,
   silentMs: number,
   isReachable: boolean | undefined,
 ): NewEvent {
+  if (hasShutDown) {
+    const severity = drain === undefined ? 'warning' : 'info'
+    return { kind: 'machine.lost', severity, message: `${name} (${id}) has shut down` }
+  }
   const probeText = isReachable ? agentHangsText : ', and its operating system does not answer'
   const message = `${name} (${id}) is lost: no heartbeat for ${silentMs} ms`
   return {

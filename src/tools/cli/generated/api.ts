@@ -162,7 +162,7 @@ export interface AdmissionResponse {
   /** The name of the machine. */
   name: string
   /** `joined`: it has its certificate. */
-  state: 'pending' | 'approved' | 'joined' | 'refused'
+  state: 'pending' | 'approved' | 'joined'
   /** The approval stays valid when the machine reboots. */
   sticky: boolean
   /** The machine may become a voter. */
@@ -2574,7 +2574,7 @@ export interface MetricsHistoryResponse {
   startMs: number
   /** The time between two points. A point is the mean of its step. */
   stepMs: number
-  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. A history of requests has only requestsPerSecond, status2xxPerSecond, status3xxPerSecond, status4xxPerSecond, status5xxPerSecond, latencyP50Ms, latencyP95Ms. */
+  /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. A history of requests has only requestsPerSecond, status2xxPerSecond, status3xxPerSecond, status4xxPerSecond, status5xxPerSecond, latencyP50Ms, latencyP95Ms, and unmeasuredProxies, whose requests those may lack. */
   series: Record<string, readonly (number | null)[]>
 }
 
@@ -3068,6 +3068,8 @@ export interface ProjectRow {
       awaited?: string
       /** @pattern ^[0-9a-f]{32}$ */
       lostMachine?: string
+      isMachineFault?: true
+      isOldServing?: true
       /** @maxLength 1024 */
       reason: string
     }
@@ -4041,6 +4043,8 @@ export interface ServiceRow {
     awaited?: string
     /** @pattern ^[0-9a-f]{32}$ */
     lostMachine?: string
+    isMachineFault?: true
+    isOldServing?: true
     /** @maxLength 1024 */
     reason: string
   }
@@ -4307,6 +4311,8 @@ export interface ServicesResponse {
       awaited?: string
       /** @pattern ^[0-9a-f]{32}$ */
       lostMachine?: string
+      isMachineFault?: true
+      isOldServing?: true
       /** @maxLength 1024 */
       reason: string
     }
@@ -5199,6 +5205,39 @@ export interface UpgradeResponse {
      */
     backUntilMs?: number
   } | null
+  /** Earlier upgrades that continue for machines that were lost or off. */
+  earlier: readonly {
+    /** The release that all machines get. */
+    to: Release
+    /** The previous release. */
+    from: Release
+    /**
+     * The name of the system image. Absent when the upgrade replaces the binary.
+     * @maxLength 1024
+     */
+    image?: string
+    /** The upgrade is a rollback. Reverting it installs `from` again. */
+    isBack?: true
+    /** `failed`: no more machines are upgraded until an operator resumes the upgrade. */
+    state: 'running' | 'paused' | 'failed' | 'done'
+    /**
+     * Why the upgrade waits or has failed; empty while it makes progress.
+     * @maxLength 1024
+     */
+    reason: string
+    /**
+     * When the upgrade began. In Unix milliseconds.
+     * @min 0
+     */
+    startedMs: number
+    /**
+     * The deadline for a rollback to `from`. In Unix milliseconds.
+     * @min 0
+     */
+    backUntilMs?: number
+    /** The names of the machines that lack the release. */
+    waiting: readonly string[]
+  }[]
   /** In the order in which they are upgraded. */
   machines: readonly UpgradeMachine[]
 }
@@ -5434,12 +5473,15 @@ export interface VolumeStore {
    */
   poolProblem?: string
   /**
-   * Old data that was set aside. Each directory has a subdirectory for each volume.
+   * Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.
    * @maxItems 128
    */
   aside: readonly {
     /** @maxLength 1024 */
     path: string
+    /** @min 0 */
+    sinceMs: number
+    cause: 'operation' | 'takeover' | 'forgotten'
     /** @maxItems 48 */
     volumes: readonly string[]
   }[]
@@ -5562,6 +5604,8 @@ export abstract class Operations {
       revision?: number
       /** The last key of the previous page. */
       after?: string
+      /** With `after` in hex, any key fits into a URL. */
+      afterEncoding?: 'hex'
     }>,
   ): Promise<KvGetResponse | KvListResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/kv`, query })

@@ -408,6 +408,10 @@ t.test('a unit runs again even if its old container cannot be removed', async (t
     'active/running',
     'the next agent leaves the unit alone too',
   )
+  t.same(
+    (await fixture.events()).filter(({ kind }) => kind === 'container.stuck'),
+    events,
+  )
   fixture.engine.unremovable.delete(old)
   await fixture.until('it is removed', () => fixture.engine.all.length === 1, 700_000)
   t.not(fixture.engine.running[0]?.id, old)
@@ -509,6 +513,16 @@ t.test("an update that the node's disk blocks is the machine's fault", async (t)
     await fixture.until('the update is blocked', () => reported() !== undefined)
     t.equal(reported(), fault, error.message)
   }
+})
+
+t.test('a unit whose files do not fit on the disk asks for another machine', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.blobs.read = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
+  const mount = `--mount type=blob,source=${'a'.repeat(64)},target=/data`
+  fixture.place('web.service', dockerRun(`${mount} busybox:jangada true`))
+  fixture.agent.start()
+  await fixture.until('it asks', () => fixture.state('web.service')?.crashLoop === 'image')
+  t.has(fixture.state('web.service'), { run: { fault: 'machine', next: 'restart' }, restarts: 0 })
 })
 
 t.test('a restarted agent keeps the exited run of a start-first update', async (t) => {
