@@ -52,9 +52,11 @@ export class Site {
   /** Runs a script in the shop's directory, and records its result. The host may be off. */
   async attempt(host: string, script: string, name = script) {
     const sinceMs = Date.now()
+    // A shutdown ends a scope, like a login. It would pause any other command, whose nsenter then keeps the host on.
+    const scope = ['systemd-run', '--scope', '--quiet', 'timeout', String(patienceSeconds)]
     const shell = ['sh', '-ec', `exec 2>&1; cd ${this.#directory}; ${script}`]
     const { code, stdout: output } = await this.rack
-      .exec(host, ['timeout', String(patienceSeconds), ...shell], { timeoutMs: Infinity })
+      .exec(host, [...scope, ...shell], { timeoutMs: Infinity })
       .catch((error: unknown) => ({ code: -1, stdout: String(error) }))
     this.record({ kind: 'command', sinceMs, name, host, code, output })
     return { code, output }
