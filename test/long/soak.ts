@@ -25,7 +25,7 @@ import {
   recordRows,
   saveJournals,
 } from '../soak/observers.ts'
-import { openAlerts, recover } from '../soak/recovery.ts'
+import { openAlerts, recover, type RecoveryOptions } from '../soak/recovery.ts'
 import { operationNames, planRounds, playRound, readRoles } from '../soak/rounds.ts'
 import { Site } from '../soak/site.ts'
 import { timeline, timeText } from '../soak/timeline.ts'
@@ -68,13 +68,13 @@ async function removeShop(): Promise<void> {
 }
 
 /** Resolves with whether the cluster has recovered from `disturb`. */
-async function runRound(name: string, disturb: () => Promise<unknown>, more?: () => string[]) {
+async function runRound(name: string, disturb: () => Promise<unknown>, recovery?: RecoveryOptions) {
   const sinceMs = Date.now()
   const text = `${name}, at a load of ${Math.round(loadavg()[0]!)}`
   process.stderr.write(`${timeText(sinceMs)} ${text}\n`)
   site.record({ kind: 'note', text })
   await disturb()
-  const problems = await recover(site, more)
+  const problems = await recover(site, recovery)
   site.record({ kind: 'round', sinceMs, problems })
   if (problems.length > 0) return false
   await recordRows(site)
@@ -90,7 +90,7 @@ async function soak(): Promise<void> {
     const name = `${round.operation} with ${round.faults.map((fault) => fault.name).join(' and ')}`
     if (!(await runRound(name, () => playRound(site, faults, round)))) return
   }
-  await runRound('a last backup, and the end of all alerts', backUp, () => openAlerts(site))
+  await runRound('a last backup, and the end of all alerts', backUp, { moreProblems: openAlerts })
 }
 
 /** A deleted row, a second database that stays, and a firewall at the client, of which the cluster cannot know. */
@@ -100,7 +100,7 @@ async function plant(): Promise<void> {
   const database = 'docker run -d -e POSTGRES_HOST_AUTH_METHOD=trust postgres:17'
   await site.attempt((await readRoles(site)).third, `${database}; docker create postgres:17`)
   const firewall = 'iptables -A OUTPUT -p tcp --dport 443 -j DROP'
-  await runRound('a firewall', () => site.attempt(client, firewall))
+  await runRound('a firewall', () => site.attempt(client, firewall), { checksMax: 40 })
 }
 
 const backUp = () => site.run('jangada backup run', 'backup')
@@ -123,7 +123,7 @@ await t.test('the soak runs to its end', { timeout }, async (t) => {
   await (options.plant ? plant() : soak())
   await site.stopClient()
   await removeShop()
-  await recordInventories(site, 'after')
+  await recordInventories(site, 'after', options.plant ? 1 : undefined)
 })
 
 await t.test('its history is sound', { timeout }, async (t) => {

@@ -39,12 +39,12 @@ const bridge = /jgd-o[0-9a-f]{8}/
 
 /**
  * Each script prints one line for each item. They leave out what is kept on purpose: data that was set aside, the
- * stamps of the last changes to a table, and the tables of the floating address, which remember connections for days.
+ * stamps of the last changes to a table, and two tables that stay after their first use.
  */
 const listings: Record<Resource, string> = {
   containers: "docker ps --all --format '{{.Names}}'",
   volumes: 'docker volume ls --quiet',
-  rules: `nft --stateless list ruleset | sed '/^table .* jangada-floating/,/^}/d; /continue comment/d'; ip rule`,
+  rules: `nft --stateless list ruleset | sed -E '/^table .* jangada-(floating|resets)/,/^}/d; /continue comment/d'; ip rule`,
   links: 'ls /sys/class/net',
   snapshots: `if mountpoint -q ${pool}; then btrfs subvolume list ${pool} | sed '/ aside/d'; fi`,
   'loop devices': `if [ -e ${pool}.img ]; then losetup --associated ${pool}.img; fi`,
@@ -66,11 +66,15 @@ async function takeInventory({ rack }: Site, host: string, stage: Inventory['sta
 }
 
 /** The machines clean up in the background, so they get about three minutes for that. */
-export async function recordInventories(site: Site, stage: Inventory['stage']): Promise<void> {
+export async function recordInventories(
+  site: Site,
+  stage: Inventory['stage'],
+  triesMax = 18,
+): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     const all = await Promise.all(clusterHosts.map((host) => takeInventory(site, host, stage)))
     const history = [...site.history(), ...all]
-    if (tries === 18 || all.every((each) => [...leftoversIn(history, each)].length === 0)) {
+    if (tries === triesMax || all.every((each) => [...leftoversIn(history, each)].length === 0)) {
       for (const each of all) site.record(each)
       return
     }

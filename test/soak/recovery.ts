@@ -10,7 +10,6 @@ import type { Site } from './site.ts'
 
 /** The time is counted in checks, which take longer on a busy computer. */
 const checkEveryMs = 2000
-const checksMax = 180
 const checksPerAdvice = 20
 
 const wantedUnits = ['jangada-proxy', 'jangada-proxy', 'shop-db', 'shop-web', 'shop-web']
@@ -81,13 +80,21 @@ async function followAdvice(site: Site, tried: Set<string>): Promise<void> {
   await site.attempt('n1', remedy, remedy === 'jangada backup run' ? 'backup' : remedy)
 }
 
-/** Resolves with the problems that remain, including those of `moreProblems`. */
-export async function recover(site: Site, moreProblems = (): string[] => []): Promise<string[]> {
+export interface RecoveryOptions {
+  readonly checksMax?: number
+  readonly moreProblems?: (site: Site) => string[]
+}
+
+/** Resolves with the problems that remain. */
+export async function recover(
+  site: Site,
+  { checksMax = 180, moreProblems = () => [] }: RecoveryOptions = {},
+): Promise<string[]> {
   const sinceMs = Date.now()
   const tried = new Set<string>()
   for (let checks = 1; ; checks += 1) {
     await sleep(checkEveryMs)
-    const problems = [...(await findProblems(site, sinceMs)), ...moreProblems()]
+    const problems = [...(await findProblems(site, sinceMs)), ...moreProblems(site)]
     if (problems.length === 0 || checks === checksMax) return problems
     if (checks % checksPerAdvice !== 0) continue
     site.record({ kind: 'note', text: `not ready: ${problems.join('; ')}` })
