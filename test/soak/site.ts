@@ -50,10 +50,10 @@ export class Site {
   }
 
   /** Runs a script in the shop's directory, and records its result. The host may be off. */
-  async attempt(host: string, script: string, name = script) {
+  async attempt(host: string, script: string, name = script, seconds = patienceSeconds) {
     const sinceMs = Date.now()
     // A shutdown ends a scope, like a login. It would pause any other command, whose nsenter then keeps the host on.
-    const scope = ['systemd-run', '--scope', '--quiet', 'timeout', String(patienceSeconds)]
+    const scope = ['systemd-run', '--scope', '--quiet', 'timeout', String(seconds)]
     const shell = ['sh', '-ec', `exec 2>&1; cd ${this.#directory}; ${script}`]
     const { code, stdout: output } = await this.rack
       .exec(host, [...scope, ...shell], { timeoutMs: Infinity })
@@ -62,9 +62,9 @@ export class Site {
     return { code, output }
   }
 
-  /** Like `attempt`, for a script that must succeed. */
+  /** Like `attempt`, for a script that must succeed, even on a busy computer. */
   async run(script: string, name = script): Promise<void> {
-    const { code, output } = await this.attempt('n1', script, name)
+    const { code, output } = await this.attempt('n1', script, name, 6 * patienceSeconds)
     assert.equal(code, 0, `${script}: ${output}`)
   }
 
