@@ -124,7 +124,9 @@ function possibleCauses(history: History, { rule, machine = '' }: Entry<'alert'>
 }
 
 function* falseAlerts(history: History): Iterable<Violation> {
-  for (const alert of alertsOf(history)) {
+  // The client has not seen the set-up, in which the shop is down.
+  const startMs = entriesOf(history, 'round')[0]?.sinceMs ?? 0
+  for (const alert of alertsOf(history).filter(({ sinceMs }) => sinceMs >= startMs)) {
     const period = { sinceMs: alert.sinceMs - alertDelayMs, atMs: alert.atMs }
     if (!possibleCauses(history, alert).some((cause) => overlap(cause, period)))
       yield violation(alert, `${alert.rule} had no cause: ${alert.text}`)
