@@ -88,6 +88,13 @@ const broken: Record<Assertion, Record<string, Entry[]>> = {
       alert(150, 'UnitFailing', { isCritical: false }),
     ],
     'an outage with the alert of an earlier fault': [...outage, cut, alert(45, 'MachineLost')],
+    'an outage in which the last alert is resolved': [
+      ...writes(10, 50, '503'),
+      ...writes(51, 99),
+      ...outage,
+      alert(45, 'HostDown'),
+      alert(110, 'HostDown', { isFiring: false }),
+    ],
     'an alert about a site that is up': [...rows, round(), alert(20, 'HostDown')],
     'an alert about another machine': [cut, round(), alert(45, 'MachineLost', { machine: 'n2' })],
     'an alert that no fault explains': [cut, round(), alert(45, 'ClockSkew')],

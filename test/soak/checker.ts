@@ -103,6 +103,7 @@ function* silentOutages(history: History): Iterable<Violation> {
     const sinceMs = blackouts.findLast((each) => overlap(each, outage))?.atMs ?? outage.sinceMs
     if (outage.atMs - sinceMs <= outageMsMax) continue
     const isReported = alerts.some(({ rule, atMs, resolvedMs }) => {
+      if (resolvedMs < sinceMs + outageMsMax) return false
       // An earlier alert that still fires counts only if it says as much as a new one would.
       const isSevere = siteRules.has(rule) || rule === 'JangadaQuorumLost'
       return overlap(outage, { sinceMs: atMs - alertDelayMs, atMs: isSevere ? resolvedMs : atMs })
