@@ -103,6 +103,7 @@ function* silentOutages(history: History): Iterable<Violation> {
     const sinceMs = blackouts.findLast((each) => overlap(each, outage))?.atMs ?? outage.sinceMs
     if (outage.atMs - sinceMs <= outageMsMax) continue
     const isReported = alerts.some(({ rule, atMs, resolvedMs }) => {
+      if (resolvedMs < sinceMs + outageMsMax) return false
       // An earlier alert that still fires counts only if it says as much as a new one would.
       const isSevere = siteRules.has(rule) || rule === 'JangadaQuorumLost'
       return overlap(outage, { sinceMs: atMs - alertDelayMs, atMs: isSevere ? resolvedMs : atMs })
@@ -124,7 +125,9 @@ function possibleCauses(history: History, { rule, machine = '' }: Entry<'alert'>
 }
 
 function* falseAlerts(history: History): Iterable<Violation> {
-  for (const alert of alertsOf(history)) {
+  // The client has not seen the set-up, in which the shop is down.
+  const startMs = entriesOf(history, 'round')[0]?.sinceMs ?? 0
+  for (const alert of alertsOf(history).filter(({ sinceMs }) => sinceMs >= startMs)) {
     const period = { sinceMs: alert.sinceMs - alertDelayMs, atMs: alert.atMs }
     if (!possibleCauses(history, alert).some((cause) => overlap(cause, period)))
       yield violation(alert, `${alert.rule} had no cause: ${alert.text}`)
