@@ -40,6 +40,7 @@ import {
 import { type Arrival, candidatesIn } from '../../core/what-if/candidates.ts'
 import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
 import { readyCopies } from '../../core/volumes/standbys.ts'
+import { findReboot } from '../../core/upgrade/requests.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
@@ -235,13 +236,12 @@ export class VolumeModel {
 export async function readPlannedReboot(store: RecordReader): Promise<PlannedReboot | undefined> {
   const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
   // A failed upgrade keeps its turn, while another one may reboot a machine.
-  const upgrades = (await readUpgrades(store)).toSorted(
-    (a, b) => Number(a.state === 'failed') - Number(b.state === 'failed'),
-  )
+  const all = await readUpgrades(store)
+  const upgrades = [...all.filter(findReboot), ...all.filter(({ state }) => state === 'failed')]
   for (const progress of [reboot?.value, ...upgrades]) {
     const { machine, turn, state } = progress ?? {}
     if (machine !== undefined && turn?.stage === 'reboot')
-      return { machine, bootId: turn.bootId, isRunning: state === 'running' }
+      return { machine, bootId: turn.bootId, isRunning: state !== 'paused' && state !== 'failed' }
   }
   return undefined
 }
