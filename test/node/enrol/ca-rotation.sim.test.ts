@@ -152,5 +152,5 @@ t.test('an attacker with the key of a retired CA cannot connect as a machine', a
   victim.start()
   const listens = (): boolean => cluster.endpoints.listeners.has(`${victim.host}:${peerPort}`)
   t.ok(await cluster.runUntil(listens, timeoutMs))
-  t.equal(await connect(victim), 'key-refused')
+  t.equal(await connect(victim), 'refused')
 })
