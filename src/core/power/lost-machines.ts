@@ -5,7 +5,6 @@
 import type { ErrorCode } from '../../base/errors.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { type PowerFacts, staysOnLabel, whyShutdownIsUnsafe } from './stays-on.ts'
 
 const askEveryMs = 5000
@@ -103,14 +102,13 @@ export interface CycleSettings {
 /** How long a machine whose BMC says "on" must be lost before it is power-cycled. Infinity means never. */
 export function cycleAfterMs(
   facts: PowerFacts,
-  upgrade: Pick<UpgradeRecord, 'state' | 'machine' | 'turn'> | undefined,
+  reboot: { readonly machine: string; readonly isRunning: boolean } | undefined,
   { lostMs, bootMs }: CycleSettings,
 ): number {
   const { id, drain, metadata, wakeFailed } = facts.machine
   if (wakeFailed || metadata[staysOnLabel.name] === staysOnLabel.value) return Infinity
   // An upgrade or a rolling reboot has moved the units, and has told the machine to reboot.
-  if (upgrade?.state === 'running' && upgrade.machine === id && upgrade.turn?.stage === 'reboot')
-    return bootMs
+  if (reboot?.isRunning && reboot.machine === id) return bootMs
   // Somebody is probably working on a drained machine.
   return drain === undefined && whyShutdownIsUnsafe(facts) === undefined ? lostMs : Infinity
 }

@@ -322,7 +322,7 @@ const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): U
   unitState
 
 /**
- * Handles a displaced unit: one whose new file runs on another machine. Its old container keeps running
+ * Handles a displaced unit: one that must run on another machine. Its old container keeps running
  * until the leader has moved the unit. If the container is unhealthy, it is stopped, and the leader then removes the
  * placement.
  */

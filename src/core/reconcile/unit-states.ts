@@ -221,7 +221,7 @@ export function pullingNewImage(view: UnitView): UnitState {
 }
 
 export const waitingForMove = (view: UnitView): UnitState =>
-  waiting(view, { reason: 'move', message: untilText(view, 'another machine runs the new file') })
+  waiting(view, { reason: 'move', message: untilText(view, 'another machine runs the unit') })
 
 export const waitingForPreviousChange = (view: UnitView): UnitState =>
   waiting(view, {

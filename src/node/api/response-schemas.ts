@@ -204,9 +204,7 @@ export const unitRowSchema = namedSchema(
     isOutdated: flag(
       'A client has asked for another file or for a restart, and the machine does not have it yet.',
     ),
-    isDisplaced: flag(
-      'An update moves the unit to another machine. This row shows its old container.',
-    ),
+    isDisplaced: flag('The unit must leave this machine. This row shows its old container.'),
     containerId: Type.Optional(
       string("The id of the container, or systemd's invocation id for a host unit."),
     ),

@@ -62,9 +62,7 @@ export interface LeaderKnowledge {
    * move.
    */
   isStuck(placement: PlacementRecord): boolean
-  /**
-   * The stage that a displaced placement's move has reached, according to the unit's turn and state.
-   */
+  /** The stage that a displaced placement's move has reached, according to the unit's turn and state. */
   displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
   isExcluded(unit: string): boolean

@@ -5,7 +5,7 @@ import { listRecords } from './follow.ts'
 import { type RecordReader } from './record-access.ts'
 import { readUnit } from './units.ts'
 
-/** A displaced placement grants no access, because the machine is not allowed to run the unit's new file. */
+/** A displaced placement grants no access, because the machine may no longer start the unit. */
 export const grantsAccess = (placement: PlacementRecord | undefined): boolean =>
   placement !== undefined && placement.displaced === undefined
 

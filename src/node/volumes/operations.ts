@@ -26,7 +26,6 @@ import {
   failedSinceMs,
   newOperation,
   type OperationRequest,
-  type PlannedReboot,
   type Situation,
   situationFor,
 } from '../../core/volumes/begin.ts'
@@ -40,18 +39,16 @@ import {
 import { type Arrival, candidatesIn } from '../../core/what-if/candidates.ts'
 import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
 import { readyCopies } from '../../core/volumes/standbys.ts'
-import { findReboot } from '../../core/upgrade/requests.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import { readUpgrades } from '../cluster-state/maintenance.ts'
+import { readPlannedReboot } from '../cluster-state/maintenance.ts'
 import {
   commitAndAwaitApplied,
   decideAndCommit,
   type Decision,
-  readLocalRecord,
   readRecord,
   type RecordReader,
   type StoreContext,
@@ -231,19 +228,6 @@ export class VolumeModel {
     }
     return undefined
   }
-}
-
-export async function readPlannedReboot(store: RecordReader): Promise<PlannedReboot | undefined> {
-  const reboot = await readLocalRecord(store, keyspace.reboots, 'current')
-  // A failed upgrade keeps its turn, while another one may reboot a machine.
-  const all = await readUpgrades(store)
-  const upgrades = [...all.filter(findReboot), ...all.filter(({ state }) => state === 'failed')]
-  for (const progress of [reboot?.value, ...upgrades]) {
-    const { machine, turn, state } = progress ?? {}
-    if (machine !== undefined && turn?.stage === 'reboot')
-      return { machine, bootId: turn.bootId, isRunning: state !== 'paused' && state !== 'failed' }
-  }
-  return undefined
 }
 
 /** Reads the whole cluster. */

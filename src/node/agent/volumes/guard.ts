@@ -127,9 +127,8 @@ export class VolumeGuard {
   async #requirePlain({ project }: ContainerUnitSpec, config: HostConfig): Promise<void> {
     const { containers, facts } = this.#options
     if (project === undefined) return
-    for (const name of new Set(localVolumesOf(config)).difference(
-      new Set(driverVolumesOf(config)),
-    )) {
+    const withDriver = driverVolumesOf(config)
+    for (const name of localVolumesOf(config).filter((each) => !withDriver.includes(each))) {
       const { customSetting, labels } = await containers.volume(name)
       if (customSetting !== undefined && labels?.[projectLabel] === project)
         throw new StartNotAllowed(otherVolumeOptionsMessage(name, facts.name), 'unusable-volume')

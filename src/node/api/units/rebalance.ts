@@ -132,7 +132,7 @@ async function decideMove(
     })
   }
   if (placed.value.displaced === true) {
-    const message = `${name} is already moving in an update`
+    const message = `${name} is already moving`
     throw new JangadaError('JGD_CONFLICT', message, { hint: `jangada status ${name}` })
   }
   const nowMs = context.clock.wallMs()

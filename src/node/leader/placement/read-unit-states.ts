@@ -98,7 +98,10 @@ async function displacementOf(
   const record = (await readUnit(store, unit))?.value
   const isWaiting = record?.turn !== undefined && unitFileOf(record).update?.startsFirst === true
   if (isWaiting || record?.hash !== hash) return 'replacing'
-  return state?.hash === hash && isActive(state) ? 'unchanged' : 'replaced'
+  if (state?.hash !== hash) return 'replaced'
+  // A container serves on while its engine hangs.
+  const isServing = state.run.state === 'unknown' ? hasHealthyContainer(state) : isActive(state)
+  return isServing ? 'unchanged' : 'replaced'
 }
 
 const hasStarted = (state: UnitStateRecord): boolean =>

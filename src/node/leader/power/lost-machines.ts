@@ -2,9 +2,9 @@
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { cycleAfterMs, type CycleSettings } from '../../../core/power/lost-machines.ts'
 import { LostMachines } from '../../../core/power/lost-machines.ts'
-import { reboots, upgrades } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { readLocalRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { readPlannedReboot } from '../../cluster-state/maintenance.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { AskBmc } from '../../power/bmc-calls.ts'
 import type { Bmc } from '../../power/bmcs.ts'
 import type { ControllerContext } from '../context.ts'
@@ -48,10 +48,7 @@ export class LostMachineChecks {
     if (!state.isOn) return void (await this.#records.writeSeenOff(stored))
     const store = timeSlicedReader(context)
     const facts = await new PowerFactsReader(store).readWithVolumes(stored.value)
-    const upgrade = await readLocalRecord(store, upgrades, 'current')
-    const reboot = await readLocalRecord(store, reboots, 'current')
-    const turns = reboot?.value.state === 'running' ? reboot : upgrade
-    const afterMs = cycleAfterMs(facts, turns?.value, settings)
+    const afterMs = cycleAfterMs(facts, await readPlannedReboot(store), settings)
     if (!this.#lost.takeCycle(id, afterMs, context.clock.monotonicMs())) return
     const message = `${name} is being power-cycled, because it has been lost for over ${afterMs / 1000} s`
     const event = { kind: 'machine.power-cycle', severity: 'warning', message } as const

@@ -53,12 +53,12 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { hasReplacedOldFile } from '../../cluster-state/left-machines.ts'
+import { readPlannedReboot } from '../../cluster-state/maintenance.ts'
 import { readLocalRecord, timeSlicedReader, unchanged } from '../../cluster-state/record-access.ts'
 import {
   bundlesOf,
   candidatesOf,
   decideOperation,
-  readPlannedReboot,
   readVolumeRecords,
   VolumeModel,
   type VolumeRecords,

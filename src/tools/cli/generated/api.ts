@@ -3236,7 +3236,7 @@ export interface ProjectRow {
     isHostUnit?: true
     /** A client has asked for another file or for a restart, and the machine does not have it yet. */
     isOutdated?: true
-    /** An update moves the unit to another machine. This row shows its old container. */
+    /** The unit must leave this machine. This row shows its old container. */
     isDisplaced?: true
     /** The id of the container, or systemd's invocation id for a host unit. */
     containerId?: string
@@ -4252,7 +4252,7 @@ export interface ServiceUnit {
   isHostUnit?: true
   /** A client has asked for another file or for a restart, and the machine does not have it yet. */
   isOutdated?: true
-  /** An update moves the unit to another machine. This row shows its old container. */
+  /** The unit must leave this machine. This row shows its old container. */
   isDisplaced?: true
   /** The id of the container, or systemd's invocation id for a host unit. */
   containerId?: string
@@ -5080,7 +5080,7 @@ export interface UnitRow {
   isHostUnit?: true
   /** A client has asked for another file or for a restart, and the machine does not have it yet. */
   isOutdated?: true
-  /** An update moves the unit to another machine. This row shows its old container. */
+  /** The unit must leave this machine. This row shows its old container. */
   isDisplaced?: true
   /** The id of the container, or systemd's invocation id for a host unit. */
   containerId?: string

@@ -1,6 +1,6 @@
 /**
  * Rolling updates whose new file forces instances onto other machines. The fixture `Stack` deploys a service and checks
- * after every simulation event that enough instances are healthy. The machine m2 has the label `disk=hdd`, and the
+ * after every simulation event that enough instances are healthy. The machines m2 and m4 have the label `disk=hdd`, and the
  * others have `disk=ssd`.
  */
 import t from 'tap'
@@ -73,7 +73,7 @@ t.test('old containers survive node restarts while no machine may run the new fi
   const before = ids()
   await deployWithoutMachine(stack)
   t.match(await unitRows(stack.cluster, 'shop-web@1.service'), [
-    { isDisplaced: true, message: /keeps running until another machine runs the new file/ },
+    { isDisplaced: true, message: /keeps running until another machine runs the unit/ },
   ])
   for (const machine of stack.cluster.machines) {
     machine.crash()
@@ -114,6 +114,24 @@ t.test('an instance serves until it is replaced if its machine loses a label', a
   await setMetadata(stack.cluster, machine, { disk: null })
   t.ok(await stack.cluster.runUntil(() => machine.engine.running.length === 0, 60_000))
   t.equal(stack.healthyVersions().length, 3)
+})
+
+t.test('a displaced container on an engine that hangs stays until it is replaced', async (t) => {
+  const stack = await Stack.start(1, { shape })
+  const { cluster } = stack
+  const old = cluster.machines[1]!
+  const next = cluster.machines[3]!
+  await setMetadata(cluster, next, { disk: null })
+  await stack.deploy('v1-on-hdd')
+  await stack.waitUntilRuns('v1-on-hdd')
+  await setMetadata(cluster, old, { disk: null })
+  await cluster.runFor(2000)
+  old.engine.hang()
+  await cluster.runFor(30_000)
+  t.equal(displacedUnits(stack).length, 3)
+  await setMetadata(cluster, next, { disk: 'hdd' })
+  t.ok(await cluster.runUntil(() => displacedUnits(stack).length === 0, 60_000))
+  t.equal(next.engine.running.filter(({ health }) => health?.status === 'healthy').length, 3)
 })
 
 t.test('a drain moves an instance that waits for its turn in a paused update', async (t) => {
@@ -166,7 +184,7 @@ t.test('a request to move a displaced instance is refused', async (t) => {
   const stack = await startOnSsd()
   await deployWithoutMachine(stack)
   const move = request(stack.cluster, 'POST', '/v1/units/shop-web@1.service/move', {})
-  await t.rejects(move, /is already moving in an update/)
+  await t.rejects(move, /is already moving/)
 })
 
 t.test('a stop-first update first restores the instance that has no machine', async (t) => {

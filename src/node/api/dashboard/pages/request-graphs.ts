@@ -21,7 +21,7 @@ const definitions: readonly GraphDefinition[] = [
 ]
 
 /** Marks where the figures begin to lack the requests of a proxy, and where they have all again. */
-function* incompleteMarks({ startMs, stepMs, series }: TimeSeries) {
+export function* incompleteMarks({ startMs, stepMs, series }: TimeSeries) {
   let wasIncomplete = false
   for (const [step, count] of (series['unmeasuredProxies'] ?? []).entries()) {
     if (count === null) continue

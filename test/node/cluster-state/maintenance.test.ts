@@ -2,7 +2,7 @@ import t from 'tap'
 import { upgrades } from '../../../src/core/records/keyspace.ts'
 import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
 import { upgradeName } from '../../../src/core/upgrade/upgrades.ts'
-import { readPlannedReboot } from '../../../src/node/volumes/operations.ts'
+import { readPlannedReboot } from '../../../src/node/cluster-state/maintenance.ts'
 import { a, b } from '../../core/volumes/fixture.ts'
 import { LocalStore } from '../../support/local-store.ts'
 
@@ -41,4 +41,8 @@ t.test('the turn of a machine that has left hides no other reboot', async (t) =>
   const leftBehind = { ...lateTurn, image: 'other', machine: b, absent: [] }
   t.equal(await plannedBy(leftBehind), undefined)
   t.has(await plannedBy(leftBehind, { ...lateTurn, isEarlier: true }), { machine: a })
+})
+
+t.test('a machine that is still being drained does not go down', async (t) => {
+  t.equal(await plannedBy({ ...lateTurn, state: 'running', turn: { stage: 'drain' } }), undefined)
 })
