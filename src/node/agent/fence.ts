@@ -167,12 +167,17 @@ export class Fence {
     return this.#isFirstRequestDone || !hasUnitsWithFencing
   }
 
-  /**
-   * Resolves with a permit to pass to `guard`.  Rejects with `StartNotAllowed` if the unit is not allowed to start here now.
-   */
-  async permit(unit: UnitName, generation: Generation, timeoutMs: number): Promise<Permit> {
+  /** Throws `StartNotAllowed` if a unit with this timeout would be fenced at once. */
+  requireContact(timeoutMs: number): void {
     this.#checkDeadline()
     if (this.#hasExpired(timeoutMs)) throw new StartNotAllowed()
+  }
+
+  /**
+   * Resolves with a permit to pass to `guard`. Rejects with `StartNotAllowed` if the unit is not allowed to start here now.
+   */
+  async permit(unit: UnitName, generation: Generation, timeoutMs: number): Promise<Permit> {
+    this.requireContact(timeoutMs)
     const permit = this.#permits.get(timeoutMs) ?? { timeoutMs }
     setNewest(this.#permits, timeoutMs, permit, guardedMax)
     const placement = await this.#placement(unit)

@@ -96,6 +96,22 @@ t.test(
   },
 )
 
+t.test('a fenced unit prepares no start while its machine is cut off', async (t) => {
+  const cluster = await startCluster(3, 3)
+  const [machine] = nonLeaders(cluster) as [SimulatedMachine]
+  await request(cluster, 'PUT', '/v1/secrets/key', { value: 'x', allowed: ['*'] })
+  const file = unitFile(`Fencing=stop\nMachineID=${machine.id}`, { flags: '--secret key' })
+  await startUnit(cluster, fencedUnit, file)
+  t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
+  cluster.network.partition([machine.host], otherHosts(cluster, machine))
+  await cluster.runFor(25_000)
+  cluster.network.healAll()
+  t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
+  await cluster.runFor(longMs)
+  t.equal((await eventMessages(cluster, 'unit.fenced')).length, 1)
+  t.same(await eventMessages(cluster, 'unit.secrets-unconfirmed'), [], 'no event claims a start')
+})
+
 t.test(
   'a unit without fencing keeps running on a partitioned machine, and has one copy afterwards',
   async () => {

@@ -27,6 +27,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     attachments: new Attachments(containers),
     clock: new SimulatedClock(time, random.fork()),
     fence: {
+      requireContact: () => undefined,
       permit: async () => ({ timeoutMs: 2000 }),
       guard: async () => undefined,
       startEnded: () => undefined,

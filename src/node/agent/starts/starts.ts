@@ -85,7 +85,7 @@ export interface StartsOptions extends ContainerContext {
   readonly proposeImage: ProposeImage
   readonly attachments: Pick<Attachments, 'waitForClient'>
   readonly clock: Clock
-  readonly fence: Pick<Fence, 'permit' | 'guard' | 'startEnded'>
+  readonly fence: Pick<Fence, 'requireContact' | 'permit' | 'guard' | 'startEnded'>
   /** Lists the engine's containers again. Resolves when a listing that began after this call is complete. */
   readonly refresh: () => Promise<void>
   /** Called before the removal of an exited container. Never rejects. */
@@ -318,6 +318,9 @@ export class Starts {
     attempt.onReady(ready)
     await this.#prepare(ready.container, attempt)
     await rejectOnAbort(this.#options.requireStartAllowed(spec, ready.container), signal)
+    // The permit is requested last. Without contact, the steps until then would only report a start that cannot happen.
+    if (spec.placement.fencing === 'stop')
+      this.#options.fence.requireContact(spec.placement.fencingTimeoutMs)
     if (isFirstStep && !attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
     const withFiles = this.#options.clusterSocket.addToContainer(
       await this.#addFiles(ready, attempt),
