@@ -29,7 +29,11 @@ async function write(row: number): Promise<void> {
     const { statusCode } = response.resume()
     append(file, statusCode === 201 ? fact : { ...fact, error: String(statusCode) })
   } catch (error) {
-    append(file, { ...fact, error: String((error as NodeJS.ErrnoException).code) })
+    const { code } = error as NodeJS.ErrnoException
+    append(file, {
+      ...fact,
+      error: `${code} on a ${sent.reusedSocket ? 'kept' : 'new'} connection`,
+    })
   }
 }
 

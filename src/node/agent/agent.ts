@@ -99,6 +99,15 @@ interface UnitResources {
   readonly unused: UnusedResources
 }
 
+interface KeptStopped {
+  /** The units with one of these volumes, or else all units, are treated as `loaded`. */
+  readonly volumes: readonly string[] | undefined
+  /** They start as soon as the last rounds are withdrawn. */
+  isEnding: boolean
+  /** The machine offers to hold no floating address. */
+  refusesAddresses?: true
+}
+
 export class Agent {
   readonly #options: AgentOptions & RetryContext & { readonly processId: string }
   readonly usage: Usage
@@ -141,11 +150,8 @@ export class Agent {
   #reconcileTimer: Timer | undefined
   #engineInfo: EngineInfo | undefined
   #warnedOfLiveRestore = false
-  /**
-   * While present, the units with one of `volumes`, or else all units, are treated as `loaded`. This is not recorded in
-   * the store. `isEnding`: they start as soon as the last rounds are withdrawn.
-   */
-  #keptStopped: { readonly volumes: readonly string[] | undefined; isEnding: boolean } | undefined
+  /** Present from `stopUnits` until the units may start again. This is not recorded in the store. */
+  #keptStopped: KeptStopped | undefined
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
@@ -321,6 +327,13 @@ export class Agent {
     return spec?.needs.volumes?.some((each) => volumes.includes(each)) === true
   }
 
+  /** Call this after `stopUnits`. Waits a few seconds at most for the floating addresses to move. */
+  async handOverAddresses(): Promise<void> {
+    if (this.#keptStopped === undefined) return
+    this.#keptStopped.refusesAddresses = true
+    await this.floatingAddresses.handOver()
+  }
+
   /** Call this after `stopUnits`. Has the standbys fetch the volumes. Never rejects. */
   async sendLastRounds(): Promise<void> {
     const kept = this.#keptStopped
@@ -487,7 +500,7 @@ export class Agent {
     return new FloatingAddresses({
       ...this.#options,
       lastAckedSentAtMs: () => this.lastAckedSentAtMs,
-      isShuttingDown: () => this.isKeepingUnitsStopped,
+      isShuttingDown: () => this.#keptStopped?.refusesAddresses === true,
       onSubnetsChange: () => this.factsChanged(),
       onEvent: (event) => void this.#writeEvent(event),
     })

@@ -16,7 +16,7 @@ const shutdownMsMax = 5 * 60_000
 
 export type StoppableAgent = Pick<
   Agent,
-  'stopUnits' | 'startUnits' | 'unstoppedUnits' | 'sendLastRounds' | 'floatingAddresses'
+  'stopUnits' | 'startUnits' | 'unstoppedUnits' | 'sendLastRounds' | 'handOverAddresses'
 >
 
 interface Context {
@@ -48,7 +48,7 @@ export async function stopUnitsAndShutDown(
 }
 
 /**
- * Resolves when the floating addresses have moved, the units have stopped and the standbys of their volumes have got a last
+ * Resolves when the units have stopped, the floating addresses have moved and the standbys of the volumes have got a last
  * round, or when the node stops. Rejects if a unit still runs after `stopMsMax`. `volumes`: see `Agent.stopUnits`.
  */
 export async function stopUnits(
@@ -57,13 +57,13 @@ export async function stopUnits(
   volumes?: readonly string[],
 ): Promise<void> {
   agent.stopUnits(volumes)
-  await agent.floatingAddresses.handOver()
   const areStopped = () => agent.unstoppedUnits().length === 0
   await pollUntil(context, areStopped, { everyMs: stopCheckMs, msMax: stopMsMax })
   if (context.signal.aborted) return
   const [unit] = agent.unstoppedUnits()
-  // systemd shuts the machine down even if a unit still runs.
-  await agent.sendLastRounds()
+  // systemd shuts the machine down even if a unit still runs. The addresses move only now, because their next holder
+  // would not know the open connections of a stopping container, and would send them to another one.
+  await Promise.all([agent.handOverAddresses(), agent.sendLastRounds()])
   if (unit !== undefined)
     throw new Error(`${unit} has not stopped after ${stopMsMax / 60_000} minutes`)
 }

@@ -32,6 +32,7 @@ const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts } })
 const echoPort = 7000
 const pinnedPort = 7001
+const slowPort = 7002
 const webPort = 8080
 const [client, pinnedClient] = await Promise.all([
   startClient(t, rack, 'n4'),
@@ -173,12 +174,21 @@ await t.test('a holder whose node stays down loses the address', async (t) => {
   t.equal(await waitForHolder(rack, hosts), next)
 })
 
-await t.test('a holder that shuts down hands the address over first', async (t) => {
+await t.test('a holder that shuts down ends no connection before its container', async (t) => {
   const holder = await settle()
-  const names = await client('connect', floatingAddress, echoPort, 40)
+  const slow = projectOn(rack, 'slow')
+  const echo = echoService(slowPort, onEveryMachine).replace('period: 0s', 'period: 5m')
+  await slow.write('compose.yaml', `services: {echo: ${echo}}`)
+  await slow.run('jangada compose up')
+  const reachesContainers = (count: number) => async () =>
+    new Set(await pinnedClient('connect', floatingAddress, slowPort, 20)).size === count
+  await waitFor(rack, 'the address leads to all containers', reachesContainers(3))
+  const names = await client('connect', floatingAddress, slowPort, 40)
   const failures = await failuresDuring(async () => {
-    // The shutdown may kill the command before it ends.
-    await rack.exec(holder, ['systemctl', 'poweroff'])
+    await rack.sh(holder, ['systemctl', 'poweroff', '--no-block'])
+    await waitFor(rack, `the container on ${holder} has left the routes`, reachesContainers(2))
+    t.same(await client('echo', 1), names, 'its connections work while it stops')
+    await rack.exec(holder, ['sh', '-c', 'docker ps --quiet | xargs docker kill'])
     await waitFor(rack, `${holder} is off`, async () => (await rack.status(holder)).state === 'off')
   })
   t.same(failures, [])

@@ -5,7 +5,13 @@ import { stopUnits } from '../../../src/node/agent/shut-down.ts'
 import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { hasAllVoters, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
-import { request, requestFrom } from '../../sim/helpers/unit-helpers.ts'
+import {
+  request,
+  requestFrom,
+  startUnit,
+  unitFile,
+  unitsOn,
+} from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 
@@ -169,13 +175,19 @@ await t.test('a drained machine hands its address over', async (t) => {
   await request(cluster, 'POST', `/v1/machines/${holder.id}/undrain`)
 })
 
-await t.test('a machine hands its address over before it shuts down', async (t) => {
+await t.test('a machine that shuts down stops its units, and then hands over', async (t) => {
   const holder = await settle()
+  await startUnit(cluster, 'web.service', unitFile(`MachineID=${holder.id}`))
+  await cluster.runUntil(() => unitsOn(holder).length > 0, timeoutMs)
+  // An engine that is slow to stop it.
+  holder.engine.hang('changes')
   const { clock, agent } = holder.process!
   let hasStopped = false
   void stopUnits({ clock, signal: new AbortController().signal }, agent!).then(
     () => (hasStopped = true),
   )
+  t.ok(await staysOn(holder, 5000), 'no other machine could lead connections to that container')
+  holder.engine.resume()
   await cluster.runUntil(() => hasStopped, timeoutMs)
   t.ok(isAgreed())
   t.not(holderNames(), holder.name)

@@ -29,7 +29,7 @@ t.test('a failed shutdown is reported, and does not affect the next power-off', 
       startUnits() {},
       unstoppedUnits: () => [],
       sendLastRounds() {},
-      floatingAddresses: { handOver() {} },
+      handOverAddresses() {},
     }),
   } as unknown as MachinePowerOptions
   const calls = callsTo(new MachinePower(options).handlers())
