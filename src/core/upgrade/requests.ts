@@ -118,9 +118,21 @@ export function resumeUpgrade(
   const repeatsTurn = upgrade.state === 'failed' && Boolean(upgrade.turn)
   const turn = repeatsTurn ? { turn: { stage: 'drain' } as const } : {}
   const absent = lost.filter((id) => id !== findReboot(upgrade)?.machine)
-  const resumed = { ...upgrade, ...turn, reason: '', attempt }
+  // Otherwise the operator wants to go on without the units that the upgrade waits for.
+  const keepsUnits = upgrade.state === 'paused' || findReboot(upgrade) !== undefined
+  const resumed = {
+    ...(keepsUnits ? upgrade : withoutUnits(upgrade)),
+    ...turn,
+    reason: '',
+    attempt,
+  }
   if (upgrade.isEarlier !== true) return { ...resumed, state: 'running', absent }
   return { ...resumed, state: 'done', absent: [...new Set([...upgrade.absent, ...absent])] }
+}
+
+export function withoutUnits(upgrade: UpgradeRecord): UpgradeRecord {
+  const { units: _units, ...rest } = upgrade
+  return rest
 }
 
 /**
@@ -177,6 +189,7 @@ export function revertUpgrade(
   const {
     machine: _machine,
     turn: _turn,
+    units: _units,
     backUntilMs = 0,
     isBack,
     ...upgrade
@@ -205,7 +218,7 @@ export function revertUpgrade(
  * problems before the cluster uses newer features.
  */
 export function completeUpgrade(upgrade: UpgradeRecord, nowMs: number): UpgradeRecord {
-  const { machine: _machine, turn: _turn, ...record } = upgrade
+  const { machine: _machine, turn: _turn, ...record } = withoutUnits(upgrade)
   const rollbackWindow = upgrade.image === undefined && { backUntilMs: nowMs + rollbackWindowMs }
   return { ...record, ...rollbackWindow, state: 'done', reason: '' }
 }

@@ -7,6 +7,7 @@ import {
   imageIdOf,
   rootImageOf,
 } from '../../../src/base/machines/image-manifest.ts'
+import { rebootMsMax } from '../../../src/base/machines/status.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
@@ -133,6 +134,49 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-2'])
   await waitFor(cluster, 'done', check)
   t.ok(cluster.machines.every(runsRootImage(oldRoot)))
+})
+
+/** Each of the two netbooted machines has a unit that cannot move, and that needs 20 s to become healthy. */
+async function startSlowDatabases(seed: number) {
+  const cluster = await startCluster({ seed, size: 3, netbooted: [1, 2] })
+  const netbooted = cluster.machines.slice(1)
+  const flags = '--health-cmd "sleep 20; true"'
+  for (const { id, name } of netbooted)
+    await startUnit(cluster, `db-${name}.service`, unitFile(`MachineID=${id}`, { flags }))
+  await cluster.runFor(25_000)
+  const healthy = (): SimulatedMachine[] =>
+    netbooted.filter(({ engine }) => engine.running[0]?.health?.status === 'healthy')
+  return { cluster, netbooted, healthy }
+}
+
+t.test('the next machine reboots only when the units of the last one are healthy', async (t) => {
+  const { cluster, healthy } = await startSlowDatabases(44)
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done', () => {
+    if (healthy().length === 0) throw new Error('both databases are down')
+  })
+  t.equal(healthy().length, 2)
+})
+
+t.test('a unit that stays unhealthy with the new image stops the upgrade', async (t) => {
+  const { cluster, netbooted, healthy } = await startSlowDatabases(45)
+  const rebooted = () => netbooted.filter((each) => systemOf(each).reboots > 0)
+  await startUpgrade(cluster)
+  const isStarting = (): boolean => rebooted()[0]?.engine.running[0]?.health?.status === 'starting'
+  t.ok(await cluster.runUntil(isStarting, upgradeTimeoutMs))
+  const { engine, name } = rebooted()[0]!
+  engine.setHealth = () => undefined
+  await cluster.runFor(rebootMsMax + 20_000)
+  t.match((await getUpgradeStatus(cluster)).upgrade, {
+    state: 'failed',
+    reason: `db-${name}.service`,
+  })
+  t.equal(rebooted().length, 1)
+
+  await request(cluster, 'POST', '/v1/upgrade/resume')
+  await waitFor(cluster, 'done')
+  t.equal(rebooted().length, 2, 'the operator can go on without that unit')
+  t.equal(healthy().length, 1)
 })
 
 t.test('a machine waits for its running job instance before it reboots', async (t) => {

@@ -85,6 +85,8 @@ export const upgradeSchema = Type.Object({
   machine: Type.Optional(hexId),
   /** Set only for image upgrades, until `machine` works with the new image. */
   turn: Type.Optional(turnSchema),
+  /** The units that were healthy on `machine` before its reboot. The next turn begins when they are healthy again. */
+  units: Type.Optional(Type.Array(text, { maxItems: awaitedUnitsMax })),
   /** Incremented when an operator continues the upgrade. A failed machine retries only when it sees a higher number. */
   attempt: count,
   /** Machines that were lost when an operator last continued the upgrade. They get the release when they come back. */

@@ -39,8 +39,6 @@ export class RollingReboot {
   readonly #steps: TurnSteps
   readonly #readMachines: CurrentTurn['readMachines']
   readonly #obstacleTimer = new ObstacleTimer()
-  /** When this leader began to wait for health, before or after the current machine's reboot. */
-  #healthWait: { readonly key: string; readonly sinceMs: number } | undefined
 
   /** `readMachines` resolves with no machines until the records are read. */
   constructor(
@@ -126,9 +124,10 @@ export class RollingReboot {
     const { turn: _turn, ...record } = { ...reboot.value, reason: '' }
     if (outcome.turn !== undefined) {
       // A resumed turn has forgotten its units. Those that stop for the reboot must still recover before the next turn.
-      const { cluster } = await readVolumeModel(this.#options.context)
-      const staying = outcome.turn.stage === 'reboot' ? healthyUnitsOn(cluster, id) : []
-      const units = [...new Set([...record.units, ...staying])].slice(0, awaitedUnitsMax)
+      const isRebooting = outcome.turn.stage === 'reboot'
+      const units = isRebooting
+        ? await this.#steps.withHealthyUnits(record.units, id)
+        : record.units
       return this.#write(reboot, { ...record, units, turn: outcome.turn }, outcome)
     }
     // The drain silences the alert about an old copy. But a unit that is down may need the end of the drain.
@@ -173,10 +172,8 @@ export class RollingReboot {
   }
 
   #healthWaitMs({ value: { machine, attempt, turn } }: Reboot): number {
-    const nowMs = this.#options.context.clock.monotonicMs()
-    const key = `${machine} ${attempt} ${turn?.stage === 'drain' ? 'before' : 'after'}`
-    if (this.#healthWait?.key !== key) this.#healthWait = { key, sinceMs: nowMs }
-    return nowMs - this.#healthWait.sinceMs
+    const moment = turn?.stage === 'drain' ? 'before' : 'after'
+    return this.#steps.healthWaitMs(`${machine} ${attempt} ${moment}`)
   }
 
   /** A long wait without a time limit causes an event. */

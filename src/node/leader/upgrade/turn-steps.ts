@@ -38,7 +38,11 @@ import {
 import { toImageIdentity } from '../../../core/upgrade/image-versions.ts'
 import { findRebootObstacle, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import { readVolumeModel } from '../../volumes/operations.ts'
-import { findDrainObstacle } from '../../cluster-state/drain-progress.ts'
+import {
+  findDrainObstacle,
+  findUnhealthyUnit,
+  healthyUnitsOn,
+} from '../../cluster-state/drain-progress.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -95,6 +99,7 @@ export class TurnSteps {
   readonly #drains: DrainDeadlines
   /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
   #timeoutStart: { readonly key: string; readonly sinceMs: number } | undefined
+  #healthWait: { readonly key: string; readonly sinceMs: number } | undefined
 
   constructor(options: TurnStepsOptions) {
     this.#options = options
@@ -135,6 +140,31 @@ export class TurnSteps {
     const hasLimit = step.kind === 'reboot' || (step.kind === 'wait' && step.hasLimit)
     if (!hasLimit) this.#timeoutStart = undefined
     return this.#carryOut(step, current, stored)
+  }
+
+  /** Adds the units that are healthy on the machine now to those that must be healthy after its turn. */
+  async withHealthyUnits(units: readonly string[], id: string): Promise<string[]> {
+    const { cluster } = await readVolumeModel(this.#options.context)
+    return [...new Set([...units, ...healthyUnitsOn(cluster, id)])].slice(0, awaitedUnitsMax)
+  }
+
+  /** Describes one of these units of the machine that is not healthy. */
+  async findUnhealthy(units: readonly string[], id: string): Promise<string | undefined> {
+    const { context } = this.#options
+    const { cluster } = await readVolumeModel(context)
+    const unit = await findUnhealthyUnit(cluster, units, id, context.clock)
+    return unit && `${unit} is not healthy`
+  }
+
+  /** How long this leader has waited for health. Another `key` begins another wait. */
+  healthWaitMs(key: string): number {
+    const nowMs = this.#options.context.clock.monotonicMs()
+    if (this.#healthWait?.key !== key) this.#healthWait = { key, sinceMs: nowMs }
+    return nowMs - this.#healthWait.sinceMs
+  }
+
+  endHealthWait(): void {
+    this.#healthWait = undefined
   }
 
   /** Ends the drain of this machine, but only if a turn began it. */

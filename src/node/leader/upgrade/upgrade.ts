@@ -7,6 +7,7 @@
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
 import { machineId, type MachineId } from '../../../base/ids.ts'
+import { rebootMsMax } from '../../../base/machines/status.ts'
 import { cutText } from '../../../base/text/text.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import { textMax } from '../../../core/records/fields.ts'
@@ -29,6 +30,7 @@ import {
   completeUpgrade,
   describeNextCommands,
   describeTarget,
+  withoutUnits,
 } from '../../../core/upgrade/requests.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readImageVersions } from '../../cluster-state/image-versions.ts'
@@ -163,6 +165,9 @@ export class UpgradeController {
     if ((await this.#cleanUp(upgrade, all)) || (await this.#addOffMachinesToAbsent(upgrade, all)))
       return true
     const step = nextUpgradeStep(upgrade.value, all)
+    const { machine, turn, units } = upgrade.value
+    if (step.kind !== 'wait' && machine !== undefined && turn === undefined && units !== undefined)
+      return this.#awaitHealth(upgrade, machine, step.kind === 'none' ? [] : units)
     switch (step.kind) {
       case 'none':
         this.#obstacleTimers.delete(upgrade.key)
@@ -171,6 +176,7 @@ export class UpgradeController {
       case 'wait':
         // The leader sends no requests during the wait, so restart the timeout for the machine's response.
         this.#lastResponse = undefined
+        this.#turnSteps.endHealthWait()
         await this.#wait(upgrade, step.why)
         return false
       case 'upgrade':
@@ -191,6 +197,25 @@ export class UpgradeController {
       default:
         return assertNever(step)
     }
+  }
+
+  /** Holds up the next turn, and the end of the upgrade, until the units of the last turn are healthy. */
+  async #awaitHealth(
+    upgrade: Stored<UpgradeRecord>,
+    id: string,
+    units: readonly string[],
+  ): Promise<boolean> {
+    const why = await this.#turnSteps.findUnhealthy(units, id)
+    if (why === undefined) {
+      this.#turnSteps.endHealthWait()
+      const value = { ...withoutUnits(upgrade.value), reason: '' }
+      await this.#transact(upgrade, value, { operations: [] })
+      return true
+    }
+    const waitedMs = this.#turnSteps.healthWaitMs(`${upgrade.key} ${id} ${upgrade.value.attempt}`)
+    if (waitedMs < rebootMsMax) await this.#wait(upgrade, why, true)
+    else await this.#fail(upgrade, id, `${why} after ${rebootMsMax / 60_000} minutes`)
+    return false
   }
 
   /** True during the pause after each upgraded machine. The pause gives problems time to appear. */
@@ -324,7 +349,8 @@ export class UpgradeController {
       return false
     }
     if (upgrade.value.machine !== id || turn === undefined) {
-      await this.#write(upgrade, { machine: id, turn: { stage: 'drain' }, reason: '' })
+      const units = await this.#turnSteps.withHealthyUnits([], id)
+      await this.#write(upgrade, { machine: id, turn: { stage: 'drain' }, units, reason: '' })
       return true
     }
     const readMachines = async () => ({
@@ -345,14 +371,14 @@ export class UpgradeController {
       case 'fail':
         await this.#fail(upgrade, id, outcome.reason)
         return false
-      case 'write':
+      case 'write': {
         this.#upgradedMs = clock.monotonicMs()
-        await this.#transact(
-          upgrade,
-          { ...withoutTurn, ...(outcome.turn && { turn: outcome.turn }), reason: '' },
-          outcome,
-        )
+        const value = { ...withoutTurn, ...(outcome.turn && { turn: outcome.turn }), reason: '' }
+        if (outcome.turn?.stage === 'reboot')
+          value.units = await this.#turnSteps.withHealthyUnits(value.units ?? [], id)
+        await this.#transact(upgrade, value, outcome)
         return true
+      }
       default:
         return assertNever(outcome)
     }
