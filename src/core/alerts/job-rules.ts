@@ -5,6 +5,7 @@
 import { templateOfJob } from '../../base/units/jobs.ts'
 import { scheduledJobName } from '../../base/units/schedules.ts'
 import type { JobFacts, Problem, AlertRule } from './rule.ts'
+import { isCapacityBooting } from './unit-rules.ts'
 
 const jobProblem = (job: string, state: string, details: string): Problem => ({
   subject: job,
@@ -64,14 +65,15 @@ export const jobNotPlaced: AlertRule = {
   forMs: 300_000,
   plural: 'jobs find no machine',
   command: 'jangada job ls',
-  *problems({ jobs, unplacedInstances }) {
+  *problems({ jobs, machines, unplacedInstances }) {
+    const isOutdated = isCapacityBooting({ machines })
     const idle = new Set(
       jobs.flatMap(({ name, running, isBlocked }) => (running === 0 && !isBlocked ? name : [])),
     )
     for (const { job, unit, reason, boundTo: causedBy } of unplacedInstances) {
       const details = `runs no row, because ${reason}. Next: jangada why ${unit}`
       yield idle.delete(job)
-        ? { ...jobProblem(job, 'finds no machine', details), causedBy }
+        ? { ...jobProblem(job, 'finds no machine', details), causedBy, isOutdated }
         : undefined
     }
   },

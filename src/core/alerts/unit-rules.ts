@@ -1,7 +1,7 @@
 /** The alert rules about units. Their texts never quote the reason in a status, which may contain a unit's output. */
 import { isStalled, isStuck } from '../../base/units/services.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
-import type { Problem, AlertRule } from './rule.ts'
+import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 import { firstCauseOf } from './first-cause.ts'
 
 /**
@@ -55,16 +55,22 @@ const failure = (service: string, fault: string): Problem => ({
   description: `${service} ${fault}. Next: run "jangada status" and "jangada ps ${service} --full"`,
 })
 
+/** A server may need minutes to boot. `power-on-timeout-seconds` bounds this state. */
+export const isCapacityBooting = ({ machines }: Pick<ClusterFacts, 'machines'>): boolean =>
+  machines.some(({ power }) => power?.state === 'waking' && power.cause !== 'lost')
+
 export const unitNotPlaced: AlertRule = {
   name: 'JangadaUnitNotPlaced',
   severity: 'warning',
   forMs: 60_000,
   plural: 'units are not placed',
   command: 'jangada units',
-  *problems({ unplacedUnits }) {
-    for (const { unit, reason, boundTo: causedBy } of unplacedUnits) {
+  *problems(facts) {
+    const isOutdated = isCapacityBooting(facts)
+    for (const { unit, reason, boundTo: causedBy } of facts.unplacedUnits) {
+      const summary = `${unit} is not placed`
       const description = `${unit} should run, but ${reason}. Next: jangada why ${unit}`
-      yield { subject: unit, unit, summary: `${unit} is not placed`, description, causedBy }
+      yield { subject: unit, unit, summary, description, causedBy, isOutdated }
     }
   },
 }

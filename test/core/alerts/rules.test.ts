@@ -27,7 +27,7 @@ import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts
 import { operationsOf } from '../../../src/core/upgrade/maintenance.ts'
 import { startReboot } from '../../../src/core/upgrade/reboot.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
-import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
+import { unitFailing, unitNotPlaced } from '../../../src/core/alerts/unit-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { TokenRecord } from '../../../src/core/records/schemas/trust.ts'
 import type { ServiceStatus } from '../../../src/core/records/schemas/service.ts'
@@ -340,4 +340,19 @@ t.test('errors raise an alert if they are a tenth of enough requests, and last',
   t.equal(verdict(50, 0, 0, 0, 0, 1, 1), 'stays', 'a hiccup')
   t.equal(verdict(2, 1, 1, 1, 1, 1, 1), 'stays', 'too few requests')
   t.equal(verdict(50), 'stays', 'a new leader')
+})
+
+t.test('units and jobs that wait while a machine is woken raise no alert', async (t) => {
+  const unit = { unit: 'etl@1.service', job: 'etl', reason: 'no machine fits', boundTo: [] }
+  const jobs = [{ name: 'etl', running: 0 } as JobFacts]
+  for (const rule of [unitNotPlaced, jobNotPlaced]) {
+    const firesWith = (state: 'off' | 'waking', cause: 'idle' | 'lost'): boolean => {
+      const machines = [machine({ status: 'lost', power: { state, cause, sinceMs: 0 } })]
+      const facts = { machines, jobs, unplacedUnits: [unit], unplacedInstances: [unit] }
+      return problemsOf(rule, facts).some(({ isOutdated }) => isOutdated !== true)
+    }
+    t.notOk(firesWith('waking', 'idle'))
+    t.ok(firesWith('off', 'idle'), 'no machine would help')
+    t.ok(firesWith('waking', 'lost'), 'a power cycle may not help')
+  }
 })
