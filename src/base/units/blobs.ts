@@ -88,6 +88,8 @@ export type BlobSource =
       readonly kind: 'build'
       readonly path: string
       readonly dockerfile: string
+      /** The file from which `dockerfile` was read, if any. */
+      readonly dockerfilePath?: string
       readonly ignore: string
     }
 
@@ -97,7 +99,10 @@ export type BlobSource =
  * includes `origin`. Identical files from different places then get different digests.
  */
 export const mountEntries = { origin: 'origin', content: 'content' } as const
-/** The name of the Dockerfile in the archive of a build. */
+/**
+ * The name under which the archive of a build gets a Dockerfile that the context lacks. `COPY .` copies it too: BuildKit
+ * does not apply `.dockerignore` to an archive (`findings/buildkit-ignores-dockerignore-in-an-archive.sh`).
+ */
 export const dockerfileEntry = '.jangada.Dockerfile'
 /** The maximum number of files, directories and links in the archive of a mount or a build. */
 export const blobEntriesMax = 200_000

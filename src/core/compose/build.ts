@@ -68,6 +68,18 @@ function readSettings(
   }
 }
 
+/** As in Docker, the default name may also be in lower case. */
+function findDockerfile(
+  computer: ServiceContext['project']['computer'],
+  directory: string,
+  name: string | undefined,
+): string {
+  const usual = resolvePath(directory, name ?? 'Dockerfile')
+  if (name !== undefined || computer.kindOf(usual) === 'file') return usual
+  const lowerCase = resolvePath(directory, 'dockerfile')
+  return computer.kindOf(lowerCase) === 'file' ? lowerCase : usual
+}
+
 function readBuild(
   { project, report, root }: ServiceContext,
   service: string,
@@ -79,15 +91,13 @@ function readBuild(
   const { at, isSet } = build.get('context')
   const directory = isSet ? at.directory : (at.projectDirectory ?? at.directory)
   const path = resolveWithHome(computer.homeDirectory, directory, written)
-  const dockerfilePath = resolvePath(path, build.get('dockerfile').text() ?? 'Dockerfile')
+  const dockerfilePath = findDockerfile(computer, path, build.get('dockerfile').text())
   const readText = (file: string): string | undefined => {
     const bytes = computer.read(file)
     return bytes && decodeFile(bytes, locationOfFile(computer, file), report)
   }
-  const dockerfile =
-    build.get('dockerfile_inline').text() ??
-    readText(dockerfilePath) ??
-    (build.get('dockerfile').isSet ? undefined : readText(resolvePath(path, 'dockerfile')))
+  const inline = build.get('dockerfile_inline').text()
+  const dockerfile = inline ?? readText(dockerfilePath)
   const args = Object.fromEntries(
     build
       .get('args')
@@ -114,7 +124,13 @@ function readBuild(
   warnAboutBuiltBaseImages(root, service, baseImages)
   return {
     service,
-    context: { kind: 'build', path, dockerfile, ignore },
+    context: {
+      kind: 'build',
+      path,
+      dockerfile,
+      ignore,
+      ...(inline === undefined && { dockerfilePath }),
+    },
     args,
     baseImages,
     ...settings,

@@ -141,12 +141,12 @@ const notOneImageError = (): JangadaError =>
 async function* build(
   connection: DockerConnection,
   context: AsyncIterable<Uint8Array>,
-  { args, labels, target, usesCache }: BuildOptions,
+  { dockerfile = dockerfileEntry, args, labels, target, usesCache }: BuildOptions,
   signal: AbortSignal,
 ): AsyncGenerator<string, string> {
   const options = {
     version: '2',
-    dockerfile: dockerfileEntry,
+    dockerfile,
     buildargs: JSON.stringify(args),
     labels: JSON.stringify(labels),
     target,

@@ -83,6 +83,7 @@ async function packBlob(source: BlobSource): Promise<PackedBlob> {
   })
   return {
     bytes: entries.reduce((sum, { header }) => sum + (header.size ?? 0), 0),
+    dockerfile: findDockerfile(source, entries)?.header.name,
     archive: () => archiveOf(entries),
     digest: async () => {
       const digest = newSha256()
@@ -90,6 +91,11 @@ async function packBlob(source: BlobSource): Promise<PackedBlob> {
       return digest.digestHex()
     },
   }
+}
+
+function findDockerfile(source: BlobSource, entries: readonly Entry[]): Entry | undefined {
+  if (source.kind !== 'build' || source.dockerfilePath === undefined) return undefined
+  return entries.find(({ content }) => content === source.dockerfilePath)
 }
 
 function textEntry(name: string, text: string, fields: Partial<Header> = {}): Entry {
@@ -110,6 +116,7 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
     })
     // As in Docker, root owns the files of a build.
     const files = found.map((each) => ({ ...each, header: { ...each.header, uid: 0, gid: 0 } }))
+    if (findDockerfile(source, files) !== undefined) return files
     return [textEntry(dockerfileEntry, source.dockerfile), ...files]
   }
   const origin = textEntry(mountEntries.origin, source.origin)

@@ -46,6 +46,8 @@ export interface ImageArchives {
 }
 
 export interface BuildOptions {
+  /** The name of the Dockerfile in the archive. By default, `dockerfileEntry`. */
+  readonly dockerfile?: string
   readonly args: Readonly<Record<string, string>>
   readonly labels: Readonly<Record<string, string>>
   /** The stage to build. Empty means the last stage. */
@@ -64,6 +66,8 @@ export interface ProjectFiles extends LocalComputer {
 export interface PackedBlob {
   /** The total size of the files. */
   readonly bytes: number
+  /** The name of a build's Dockerfile in the archive, if it is a file of the context. */
+  readonly dockerfile: string | undefined
   /**
    * The same files give the same archive, regardless of their timestamps. Throws JGD_USAGE when a file cannot be
    * read.

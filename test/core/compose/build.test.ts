@@ -21,7 +21,13 @@ COPY --from=busybox /bin/sh /sh`
   t.strictSame(service().image, {
     service: 'web',
     imageName: 'own',
-    context: { kind: 'build', path: '/home/ana/shop/app', dockerfile, ignore: '*.log' },
+    context: {
+      kind: 'build',
+      path: '/home/ana/shop/app',
+      dockerfile,
+      dockerfilePath: '/home/ana/shop/app/Dockerfile',
+      ignore: '*.log',
+    },
     args: { NODE: '22', FROM_SHELL: 'a' },
     baseImages: ['docker/dockerfile:1', 'node:22', 'busybox:latest'],
     labels: {},

@@ -62,6 +62,22 @@ t.test('a build excludes the files that match .dockerignore', async (t) => {
   }
 })
 
+t.test('a build gets a second Dockerfile only if its context has none', async (t) => {
+  const top = t.testdir({ app: { ci: { Production: 'FROM a' }, main: '' }, Outside: 'FROM a' })
+  const context = path.join(top, 'app')
+  for (const [file, ignore, name, names] of [
+    ['app/ci/Production', '', 'ci/Production', ['ci', 'ci/Production', 'main']],
+    ['app/ci/Production', 'ci', dockerfileEntry, [dockerfileEntry, 'main']],
+    ['Outside', 'ci', dockerfileEntry, [dockerfileEntry, 'main']],
+  ] as const) {
+    const dockerfilePath = path.join(top, file)
+    const dockerfile = 'FROM a'
+    const source = { kind: 'build', path: context, dockerfile, dockerfilePath, ignore } as const
+    t.same(await namesIn(source), names)
+    t.equal((await files.pack(source)).dockerfile ?? dockerfileEntry, name)
+  }
+})
+
 t.test('a build skips an ignored directory if no "!" pattern can match inside it', async (t) => {
   const top = t.testdir({ data: {}, main: '' })
   // The name is not valid UTF-8, so Node cannot open the file. Unlike a permission error, this affects root too.

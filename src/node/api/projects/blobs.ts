@@ -3,6 +3,7 @@ import * as Type from 'typebox'
 import { architectures } from '../../../base/machines/architecture.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { isSha256 } from '../../../base/machines/image-manifest.ts'
+import { dockerfileEntry } from '../../../base/units/blobs.ts'
 import { digest as digestSchema, text } from '../../../core/records/fields.ts'
 import { blobBytesMax } from '../../blobs/blob-files.ts'
 import type { BuildRequest, BuiltImage } from '../../blobs/builds.ts'
@@ -24,6 +25,11 @@ const buildSchema = Type.Object({
   context: Type.With(digestSchema, {
     description: 'The blob with the files of the build, as a tar archive.',
   }),
+  dockerfile: Type.Optional(
+    Type.With(text, {
+      description: `The name of the Dockerfile in the archive. By default, ${dockerfileEntry}.`,
+    }),
+  ),
   args: texts,
   labels: texts,
   target: text,

@@ -837,6 +837,11 @@ export interface BuildImageRequest {
    * @pattern ^[0-9a-f]{64}$
    */
   context: string
+  /**
+   * The name of the Dockerfile in the archive. By default, .jangada.Dockerfile.
+   * @maxLength 1024
+   */
+  dockerfile?: string
   args: Record<string, string>
   labels: Record<string, string>
   /** @maxLength 1024 */

@@ -309,6 +309,27 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
   t.match((await jangada('cat shop-app@1')).out, built)
 })
 
+t.test('"up" builds again with another Dockerfile of the same context', async (t) => {
+  const dockerfiles: (string | undefined)[] = []
+  const { write, compose, directory } = await setUpShop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
+    builds: {
+      run: async ({ dockerfile }) => {
+        dockerfiles.push(dockerfile)
+        return { digest: 'a'.repeat(64), architecture: 'amd64' }
+      },
+    },
+  })
+  mkdirSync(path.join(directory, 'app'))
+  for (const name of ['Dockerfile', 'Production'])
+    writeFileSync(path.join(directory, 'app', name), `FROM busybox\nENV KIND=${name}`)
+  for (const build of ['./app', './app', '{context: app, dockerfile: ./Production}']) {
+    write(`app: {build: ${build}}`)
+    await compose('up --no-wait')
+  }
+  t.same(dockerfiles, ['Dockerfile', 'Production'])
+})
+
 t.test('"up --no-build" keeps a built image until the file names another one', async (t) => {
   const built = 'a'.repeat(64)
   const { write, compose, jangada } = await setUpShop(t, undefined, {
