@@ -18,7 +18,7 @@ import { runCopySchema } from './messages.ts'
 
 const directory = 'log-copies'
 const updateWithinMs = 2500
-/** Saved copies expire, because log lines may be sensitive and a machine may never return. */
+/** The copies of a lost machine expire, on disk and in memory, because log lines may be sensitive and a machine may never return. */
 const keptMs = 7 * 86_400_000
 /** The size limit of all files together, as measured by `sizeOfCopy`. They are on the same disk as the Raft log. */
 const savedBytesMax = 64 * 1024 * 1024
@@ -42,10 +42,13 @@ export class SavedCopies {
   readonly updateSoon: () => void
   readonly #task = new CoalescedTask(() => this.#update())
   readonly #options: SavedCopiesOptions
-  /** Keyed by machine. `savedMs` is on the wall clock. */
-  readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
-  /** The machines whose copies were saved, or did not fit. Their copies are saved again only after another outage. */
-  readonly #savedOrSkipped = new Set<string>()
+  /** The size of each machine's file. Invariant: these machines are in `#savedOrSkipped`. */
+  readonly #fileBytes = new Map<string, number>()
+  /**
+   * The machines whose copies were saved, or did not fit, with the wall-clock time of that. Their copies are saved again only
+   * after another outage.
+   */
+  readonly #savedOrSkipped = new Map<string, number>()
   #isLoaded = false
 
   constructor(options: SavedCopiesOptions) {
@@ -62,19 +65,18 @@ export class SavedCopies {
     const { copies, clock, log, statusOf } = this.#options
     try {
       if (!this.#isLoaded) return await this.#load()
-      for (const [machine, { savedMs }] of this.#files) {
-        const isExpired = clock.wallMs() - savedMs > keptMs
-        if (isExpired || statusOf(machine) === 'ready') await this.#remove(machine)
-      }
-      for (const machine of this.#savedOrSkipped) {
-        if (statusOf(machine) === 'ready') this.#savedOrSkipped.delete(machine)
+      for (const [machine, savedMs] of this.#savedOrSkipped) {
+        const isBack = statusOf(machine) === 'ready'
+        if (!isBack && clock.wallMs() - savedMs <= keptMs) continue
+        if (!isBack) for (const copy of copies.of(machine)) copies.delete({ ...copy, machine })
+        await this.#remove(machine)
       }
       for (const machine of copies.machines) {
         const isDown = (statusOf(machine) ?? 'ready') !== 'ready'
         if (isDown && !this.#savedOrSkipped.has(machine)) await this.#save(machine)
       }
-      // Files expire by the wall clock, whose steps no timer follows.
-      if (this.#files.size > 0) this.updateSoon()
+      // Copies expire by the wall clock, whose steps no timer follows.
+      if (this.#savedOrSkipped.size > 0) this.updateSoon()
     } catch (error) {
       this.updateSoon()
       log.debug('cannot keep the copies of lost machines on disk', { cause: describeError(error) })
@@ -95,8 +97,8 @@ export class SavedCopies {
         // Copies that are already in memory are newer: the machine is back and has sent them.
         if (copies.of(machine).length === 0)
           for (const copy of file.copies) copies.put(machine, copy)
-        this.#files.set(machine, { savedMs: file.savedMs, bytes: sum(file.copies.map(sizeOfCopy)) })
-        this.#savedOrSkipped.add(machine)
+        this.#fileBytes.set(machine, sum(file.copies.map(sizeOfCopy)))
+        this.#savedOrSkipped.set(machine, file.savedMs)
       } catch (error) {
         log.warn('cannot read the copies of a lost machine', {
           machine,
@@ -114,10 +116,10 @@ export class SavedCopies {
     const copies = this.#options.copies.of(machine)
     const savedMs = clock.wallMs()
     const bytes = sum(copies.map(sizeOfCopy))
-    this.#savedOrSkipped.add(machine)
-    if (bytes + sum([...this.#files.values()].map((file) => file.bytes)) > savedBytesMax) return
+    this.#savedOrSkipped.set(machine, savedMs)
+    if (bytes + sum([...this.#fileBytes.values()]) > savedBytesMax) return
     // Add the entry before writing, so that `#remove` later deletes whatever a failed write leaves behind.
-    this.#files.set(machine, { savedMs, bytes })
+    this.#fileBytes.set(machine, bytes)
     await makeDurableDirectory(disk, directory)
     await replaceFile(disk, `${directory}/${machine}`, pack({ v: 1, savedMs, copies }))
   }
@@ -126,7 +128,8 @@ export class SavedCopies {
     for (const name of [machine, `${machine}.new`]) {
       await this.#options.disk.remove(`${directory}/${name}`)
     }
-    this.#files.delete(machine)
+    this.#fileBytes.delete(machine)
+    this.#savedOrSkipped.delete(machine)
   }
 }
 
