@@ -36,6 +36,7 @@ interface HeldImage extends Omit<ImageSource, 'machine'> {
 export class ImageHolders {
   /** Keyed by machine, then by the image's name. The images of a machine are in the order of their last reports. */
   readonly #machines = new Map<string, Map<string, HeldImage>>()
+  #nextSweepMs = -Infinity
 
   receive(machine: string, reports: readonly UnitReport[], nowMs: number): void {
     for (const report of reports) {
@@ -55,6 +56,19 @@ export class ImageHolders {
         const newest = known !== undefined && known.sinceMs > sinceMs ? known : held
         setNewest(images, name, { ...newest, reportedMs: nowMs }, imagesPerMachineMax)
       }
+    }
+    if (nowMs >= this.#nextSweepMs) this.#forgetOld(nowMs)
+  }
+
+  /** Otherwise each machine that has ever left the cluster would keep its images. */
+  #forgetOld(nowMs: number): void {
+    this.#nextSweepMs = nowMs + rememberMs
+    for (const [machine, images] of this.#machines) {
+      for (const [name, { reportedMs }] of images) {
+        if (nowMs - reportedMs <= rememberMs) break
+        images.delete(name)
+      }
+      if (images.size === 0) this.#machines.delete(machine)
     }
   }
 

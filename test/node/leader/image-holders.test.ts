@@ -66,3 +66,13 @@ t.test('an image is forgotten after a while, or if its machine reports too many'
   t.same(holders.find('second:latest', anyMachine, rememberMs), [{ machine: 'n1', id: 'id' }])
   t.same(holders.find('second:latest', anyMachine, rememberMs + 1), [])
 })
+
+t.test('the images of a machine that reports no more are not kept', async (t) => {
+  const holders = new ImageHolders()
+  holders.receive('removed', [running('app', 'id')], 0)
+  holders.receive('n1', [running('app', 'id')], 1)
+  holders.receive('n2', [running('app', 'id')], rememberMs + 1)
+  // At the time 0, no image that is still kept counts as too old.
+  const machines = holders.find('app:latest', anyMachine, 0).map(({ machine }) => machine)
+  t.same(machines, ['n1', 'n2'])
+})
