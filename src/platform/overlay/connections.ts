@@ -8,7 +8,8 @@
  */
 import { closeSync } from 'node:fs'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
-import type { Destination } from '../../base/network/overlay.ts'
+import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
+import type { Destination, OverlayTables } from '../../base/network/overlay.ts'
 import { runCommand } from '../commands.ts'
 import { LinkSocketError } from '../sockets/link-sockets.ts'
 import { encodeSocketAddress, linux, loadSocketCalls } from '../sockets/socket-calls.ts'
@@ -49,7 +50,12 @@ export async function changeConnections(lines: readonly string[]): Promise<void>
 interface Reply {
   readonly from: Required<Destination>
   readonly to: Required<Destination>
+  /** The addresses of the connection's first packet, before they were translated. */
+  readonly original: { readonly from: string; readonly to: Required<Destination> }
 }
+
+const connectionPattern =
+  / src=(\S+) dst=(\S+) sport=\d+ dport=(\d+).* src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)/
 
 /** The addresses of each connection's replies, before they are translated. Leaves out closed and unopened TCP. */
 async function* listReplies(filter: string): AsyncGenerator<Reply> {
@@ -58,12 +64,13 @@ async function* listReplies(filter: string): AsyncGenerator<Reply> {
   for (const [line] of text.matchAll(/.+/g)) {
     count += 1
     if (count % connectionsPerSlice === 0) await setImmediate()
-    const found = /dport=.* src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)/.exec(line)
+    const found = connectionPattern.exec(line)
     if (found === null || / (SYN_SENT|TIME_WAIT|CLOSE) /.test(line)) continue
-    const [, from = '', to = '', fromPort, toPort] = found
+    const [, client = '', server = '', serverPort, from = '', to = '', fromPort, toPort] = found
     yield {
       from: { address: from, port: Number(fromPort) },
       to: { address: to, port: Number(toPort) },
+      original: { from: client, to: { address: server, port: Number(serverPort) } },
     }
   }
 }
@@ -71,15 +78,45 @@ async function* listReplies(filter: string): AsyncGenerator<Reply> {
 const filterFor = ({ address, port }: Destination): string =>
   `--reply-src ${address}${port === undefined ? '' : ` --reply-port-src ${port}`}`
 
-/** Deletes the UDP flows that end at these ports of this machine itself, on any of its addresses. */
-export async function deleteUntranslatedFlows(ports: ReadonlySet<number>): Promise<void> {
-  if (ports.size === 0) return
+/**
+ * Deletes the UDP flows to these service ports that reach no backend, on any address of this machine. Such a flow ends
+ * at the machine itself, or at a container that left while the node was down.
+ */
+export async function deleteStrayFlows(
+  ports: ReadonlySet<number>,
+  tables: OverlayTables | undefined,
+): Promise<void> {
+  if (ports.size === 0 || tables === undefined) return
   const routes = await runCommand('ip', '-4 route show table local'.split(' '), limits)
   const own = new Set(routes.match(/(?<=^local )\S+/gm))
+  const backends = new Set(tables.ports.flatMap((route) => route.backends.map(filterFor)))
+  const subnets = [tables.own, ...tables.peers].flatMap(({ subnet }) => parseSubnet(subnet) ?? [])
+  const isStray = ({ from, original }: Reply): boolean => {
+    if (own.has(from.address)) return filterFor(from) === filterFor(original.to)
+    if (backends.has(filterFor(from))) return false
+    // Docker's published ports lead to other subnets.
+    const address = parseIpv4(from.address)
+    return address !== undefined && subnets.some((subnet) => isIn(subnet, address))
+  }
   const lines = new Set<string>()
-  for await (const { from } of listReplies('-p udp')) {
-    if (ports.has(from.port) && own.has(from.address))
-      lines.add(`-D -p udp --orig-dst ${from.address} ${filterFor(from)}`)
+  for await (const reply of listReplies('-p udp')) {
+    const { address, port } = reply.original.to
+    if (ports.has(port) && own.has(address) && isStray(reply))
+      lines.add(`-D -p udp --orig-dst ${address} ${filterFor(reply.from)}`)
+  }
+  await changeConnections([...lines])
+}
+
+/**
+ * Deletes the masqueraded UDP flows that these containers began before they ended. Such a flow can hold a service port:
+ * a client that keeps sending to it would never reach another container.
+ */
+export async function deleteFlowsFrom(containers: ReadonlySet<string>): Promise<void> {
+  if (containers.size === 0) return
+  const lines = new Set<string>()
+  for await (const { to, original } of listReplies('-p udp')) {
+    if (containers.has(original.from) && to.address !== original.from)
+      lines.add(`-D -p udp --orig-src ${original.from}`)
   }
   await changeConnections([...lines])
 }

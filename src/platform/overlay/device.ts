@@ -24,7 +24,8 @@ import { ensureChains } from '../network/iptables.ts'
 import {
   changeConnections,
   checkConnections,
-  deleteUntranslatedFlows,
+  deleteFlowsFrom,
+  deleteStrayFlows,
   resetConnections,
 } from './connections.ts'
 import { engineExemptions } from './engine-exemptions.ts'
@@ -70,6 +71,9 @@ const succeeds = (command: Promise<unknown>): Promise<boolean> =>
     () => false,
   )
 
+const containersOf = ({ networks }: NetworkTables): ReadonlySet<string> =>
+  new Set(networks.flatMap(({ sources }) => sources))
+
 export class KernelOverlay implements OverlayDevice {
   readonly probe = probe
   readonly setUpEncryption = setUpWireguard
@@ -87,14 +91,19 @@ export class KernelOverlay implements OverlayDevice {
    */
   readonly #staleConnections = new Set<string>()
   readonly #openedUdpPorts = new Set<number>()
+  /** The addresses of this machine's containers that have ended. */
+  readonly #endedContainers = new Set<string>()
   readonly #deleteTask = new CoalescedTask(async () => {
     const lines = [...this.#staleConnections]
     this.#staleConnections.clear()
     const ports = new Set(this.#openedUdpPorts)
     this.#openedUdpPorts.clear()
+    const ended = new Set(this.#endedContainers)
+    this.#endedContainers.clear()
     // Failures are ignored, because the overlay works without conntrack.
     await succeeds(changeConnections(lines))
-    await succeeds(deleteUntranslatedFlows(ports))
+    await succeeds(deleteStrayFlows(ports, this.#tables))
+    await succeeds(deleteFlowsFrom(ended))
   })
   readonly #codeDirectory: string
 
@@ -131,6 +140,8 @@ export class KernelOverlay implements OverlayDevice {
 
   async applyNetworks(tables: NetworkTables): Promise<void> {
     await this.#networksTable.apply(networkRules(tables))
+    for (const address of containersOf(this.#networks ?? tables).difference(containersOf(tables)))
+      this.#endedContainers.add(address)
     this.#deleteConnections(staleVirtualConnections(this.#networks ?? tables, tables))
     this.#networks = tables
   }

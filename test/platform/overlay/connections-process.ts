@@ -3,7 +3,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
-import type { Destination } from '../../../src/base/network/overlay.ts'
+import type { Destination, OverlayTables } from '../../../src/base/network/overlay.ts'
 import { KernelOverlay } from '../../../src/platform/overlay/device.ts'
 
 const overlay = new KernelOverlay(process.argv[2] ?? '')
@@ -12,6 +12,8 @@ const heard = new Set<string>()
 
 const calls = {
   apply: overlay.apply.bind(overlay),
+  applyAfterRestart: (tables: OverlayTables) =>
+    new KernelOverlay(process.argv[2] ?? '').apply(tables),
   applyNetworks: overlay.applyNetworks.bind(overlay),
   reset: overlay.resetConnections.bind(overlay),
   tryReset: (gone: readonly Destination[]) => overlay.resetConnections(gone, true).catch(String),
@@ -42,12 +44,17 @@ const calls = {
     return error?.code ?? 'open'
   },
   /** Keeps sending from one port. */
-  async sendDatagrams(address: string, port: number) {
-    const socket = createSocket('udp4')
+  async sendDatagrams(address: string, port: number, fromPort = 0) {
+    const socket = createSocket('udp4').bind(fromPort)
     const send = () =>
       new Promise((resolve) => socket.send(`${address}:${port}`, port, address, resolve))
     await send()
     setInterval(() => void send(), 50)
+  },
+  async sendOneDatagram(address: string, port: number, fromPort: number) {
+    const socket = createSocket('udp4').bind(fromPort)
+    await new Promise((resolve) => socket.send('last words', port, address, resolve))
+    socket.close()
   },
   hasHeard: (text: string) => heard.has(text),
 }

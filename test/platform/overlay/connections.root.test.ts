@@ -63,6 +63,8 @@ async function startMachine(number: number, namespace: string) {
   const peers = [{ ...machineOf(3 - number), transport: { kind: 'plain' } }] as const
   const route = (...ports: PortRoute[]) =>
     host.call('apply', { own, publicKey: undefined, peers, ports })
+  const routeAfterRestart = (...ports: PortRoute[]) =>
+    host.call('applyAfterRestart', { own, publicKey: undefined, peers, ports })
   await route()
   const startContainer = async () => {
     const container = startIn(connectClient(t, namespace, 'veth'))
@@ -72,7 +74,7 @@ async function startMachine(number: number, namespace: string) {
     for (const port of [5432, 5433]) await container.call('listen', port)
     return container
   }
-  return { ...host, route, startContainer }
+  return { ...host, route, routeAfterRestart, startContainer }
 }
 
 const nearNamespace = makeNamespace(t)
@@ -219,4 +221,25 @@ await t.test('a UDP sender is heard when the port opens on its address too', asy
   await outside.call('sendDatagrams', '10.88.0.1', 515)
   await near.route({ protocol: 'udp', port: 515, backends })
   await t.resolves(until(() => db.call('hasHeard', '10.88.0.1:515')))
+})
+
+const untilTracked = (text: string) => until(() => near.shell('conntrack -L 2>&1').includes(text))
+
+await t.test('a UDP sender is heard after a container has sent to it and ended', async (t) => {
+  await near.route({ protocol: 'udp', port: 516, backends })
+  // Masquerading keeps the source port, so the sender's packets look like replies.
+  await app.call('sendOneDatagram', '10.88.0.2', 4516, 516)
+  await untilTracked('dst=10.88.0.1 sport=4516 dport=516')
+  await outside.call('sendDatagrams', '10.88.0.1', 516, 4516)
+  await near.call('applyNetworks', { networks: [], internal: [] })
+  await t.resolves(until(() => db.call('hasHeard', '10.88.0.1:516')))
+})
+
+await t.test('a UDP sender is heard if its container left while the node was down', async (t) => {
+  const gone = [{ address: '10.192.10.6', port: 5432 }]
+  await near.route({ protocol: 'udp', port: 517, backends: gone })
+  await outside.call('sendDatagrams', '10.88.0.1', 517)
+  await untilTracked('src=10.192.10.6')
+  await near.routeAfterRestart({ protocol: 'udp', port: 517, backends })
+  await t.resolves(until(() => db.call('hasHeard', '10.88.0.1:517')))
 })
