@@ -96,10 +96,7 @@ async function findNeededUnit(
   return guarded.find((unit) => !availability.canSpare(unit))
 }
 
-/**
- * Keyed by machine: the units that no other machine may run. Leaves out global units, instances of jobs, and units
- * with `MachineOf=`.
- */
+/** Keyed by machine: the units that no other machine may run. Leaves out global units and instances of jobs. */
 export async function findUnmovableUnits(
   records: ClusterRecords,
   machines: ReadonlySet<string>,
@@ -121,7 +118,34 @@ export async function findUnmovableUnits(
   } of candidates.slice(0, examinedUnitsMax)) {
     if (!(await mustMove(unit, machine))) found.set(machine, [...(found.get(machine) ?? []), unit])
   }
+  const placed = Map.groupBy(records.placements, ({ value }) => value.machine)
+  const slices = new TimeSlices(clock)
+  for (const [machine, units] of found) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    const neighbours = (placed.get(machine) ?? []).map(({ value }) => value.unit)
+    found.set(machine, withFollowers(records, units, neighbours))
+  }
   return found
+}
+
+/** Adds the `neighbours` that `MachineOf=` binds to one of `units`, directly or through another unit. */
+function withFollowers(
+  records: ClusterRecords,
+  units: readonly string[],
+  neighbours: readonly string[],
+): readonly string[] {
+  const bonds = neighbours.flatMap((follower) => {
+    const unit = records.units.get(follower)
+    if (!isMovedByDrain(unit) || isJobInstance(unit)) return []
+    return (unitFileOf(unit).rules?.machineOf ?? []).map((followed) => ({ followed, follower }))
+  })
+  const bondsTo = Map.groupBy(bonds, ({ followed }) => followed)
+  const all = new Set(units)
+  // The loop also visits the units that it adds.
+  for (const unit of all) {
+    for (const { follower } of bondsTo.get(unit) ?? []) all.add(follower)
+  }
+  return [...all]
 }
 
 /** The units that are healthy on the machine, and are meant to keep running. */

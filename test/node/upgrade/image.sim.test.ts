@@ -136,6 +136,25 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   t.ok(cluster.machines.every(runsRootImage(oldRoot)))
 })
 
+t.test('the plan names the units that follow one that cannot move', async (t) => {
+  const cluster = await startCluster({ seed: 46, size: 3, netbooted: [0, 1, 2] })
+  const rules = {
+    'db.service': `MachineID=${cluster.machines[2]!.id}`,
+    'app.service': 'MachineOf=db.service',
+    'agent.service': 'MachineOf=app.service',
+    'web.service': '',
+    'cache.service': 'MachineOf=web.service',
+  }
+  for (const [name, rule] of Object.entries(rules)) await startUnit(cluster, name, unitFile(rule))
+  await waitUntilUnitsRunExactlyOnce(cluster, ...Object.keys(rules))
+  const plan = await request<ImagePlanResponse>(cluster, 'GET', planPath)
+  t.same(plan.machines.flatMap(({ unmovableUnits }) => unmovableUnits).toSorted(), [
+    'agent.service',
+    'app.service',
+    'db.service',
+  ])
+})
+
 /** Each of the two netbooted machines has a unit that cannot move, and that needs 20 s to become healthy. */
 async function startSlowDatabases(seed: number) {
   const cluster = await startCluster({ seed, size: 3, netbooted: [1, 2] })
