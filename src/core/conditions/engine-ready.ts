@@ -31,6 +31,10 @@ export const engineRecoveryMsMax = 300_000
 export const engineFailureResetMs = 1_800_000
 /** The reason given when the engine has answered for `engineRecoveryMs`, but repeated failures extend the wait. */
 export const engineRecovering = 'EngineRecovering'
+/** The reason given while the engine has not answered since the node started. */
+export const engineStarting = 'EngineStarting'
+/** How long that reason may last before the machine's own units move away. They are down meanwhile. */
+export const engineStartMsMax = 60_000
 
 export interface EngineProbe {
   /** When the probe was sent. This time and `nowMs` are monotonic. */
@@ -128,7 +132,7 @@ const notReady = (failedProbe: string, name: string): ActiveCondition => ({
 
 const notStarted = (failedProbe: string, name: string): ActiveCondition => ({
   type: 'EngineReady',
-  reason: 'EngineUnresponsive',
+  reason: engineStarting,
   message: `the container engine of ${name} has not answered "${failedProbe}" since the node started, and may still be starting`,
   remedy: 'if this lasts, run "systemctl status docker" on that machine',
 })

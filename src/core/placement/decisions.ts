@@ -14,6 +14,8 @@ export type UnplaceReason =
   | { readonly kind: 'drained' }
   /** The unit has moved, and runs elsewhere. */
   | { readonly kind: 'moved' }
+  /** See `Displacement`. */
+  | { readonly kind: 'distrusted' }
   /** An update spreads the instances of the unit's template. */
   | { readonly kind: 'crowded' }
   /** A unit of higher priority needs the capacity. */

@@ -6,28 +6,26 @@
  * The displaced placement is removed last. See docs/decisions/placement.md.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
-import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
-import type { Displacement, SchedulerMachine, SchedulerPlacement, SchedulerUnit } from './types.ts'
+import {
+  type LabelRequirement,
+  restrictedRequirementsOf,
+  unmeetableRequirement,
+} from '../../base/machines/restricted-label.ts'
+import type { Displacement, SchedulerPlacement, SchedulerUnit } from './types.ts'
 
 type PlacementRef = Pick<SchedulerPlacement, 'unit' | 'machine'>
 
+/** The size of a placement's `restrictedLabels`, as JSON. A plan writes hundreds of placements in one transaction. */
+const restrictedLabelsCharactersMax = 1024
+
 /**
- * Whether the machine's labels rule the unit out, and its container may wait there for a replacement. A restricted label
- * withdraws trust, so a unit that names one leaves at once.
+ * What a placement records of its file's rules. A restricted label withdraws trust, so no container waits on a machine
+ * that breaks these, whatever a newer file says.
  */
-export function isDisplacedByLabels(
-  { rules }: SchedulerUnit,
-  { metadata }: SchedulerMachine,
-): boolean {
-  const required = Object.entries(rules.metadata)
-  const isRuledOut =
-    required.some(([key, values]) => !values.some((value) => metadata[key] === value)) ||
-    rules.excludedMetadata.some(({ key, value }) => metadata[key] === value)
-  return (
-    isRuledOut &&
-    !required.some(([key]) => isRestrictedLabel(key)) &&
-    !rules.excludedMetadata.some(({ key }) => isRestrictedLabel(key))
-  )
+export function restrictedLabelsOf(rules: SchedulerUnit['rules']): LabelRequirement[] {
+  const requirements = restrictedRequirementsOf(rules)
+  const isTooLong = JSON.stringify(requirements).length > restrictedLabelsCharactersMax
+  return isTooLong ? [unmeetableRequirement] : requirements
 }
 
 export class DisplacedPlacements {
@@ -62,7 +60,7 @@ export class DisplacedPlacements {
     return stages?.values().every((stage) => stage === 'begun') === true
   }
 
-  /** Whether the placement is displaced and not about to be removed. In a paused update, that can last for days. */
+  /** Whether the placement is displaced and not about to be removed. Without a replacement, that can last for days. */
   keepsRunning({ unit, machine }: PlacementRef): boolean {
     const stage = this.#byUnit.get(unit)?.get(machine)
     return stage === 'begun' || stage === 'replacing' || stage === 'unchanged'

@@ -234,6 +234,8 @@ export function describeUnplace(
       return 'its machine is being drained'
     case 'moved':
       return 'it has moved, and its replacement runs'
+    case 'distrusted':
+      return 'the restricted labels of its machine no longer allow its container'
     case 'crowded':
       return 'another machine runs fewer replicas of its service'
     case 'preempted':

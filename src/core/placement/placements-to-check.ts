@@ -60,8 +60,8 @@ export function* placementsPastDrainDeadline(
 }
 
 /**
- * Units on ready machines that were placed there under an older unit file, with the needs of that older file.
- * Sorted by ascending priority.
+ * Units on ready machines that were placed there under an older unit file or other labels, with their earlier
+ * needs. Sorted by ascending priority.
  */
 export function* placementsUnderOlderFile(
   cluster: SchedulerState,
@@ -81,7 +81,7 @@ export function* placementsUnderOlderFile(
 
 /**
  * A displaced placement keeps an old container running (`displaced.ts`). Returns the displaced
- * placements that are no longer needed: the container has ended, or its replacement has taken over.
+ * placements that are no longer needed: the container has ended or must end, or its replacement has taken over.
  */
 export function finishedDisplacements(
   cluster: SchedulerState,
@@ -92,7 +92,8 @@ export function finishedDisplacements(
     // After taking over, the replacement may have failed or lost its machine. The old container is then kept.
     const hasReplacement = unit !== undefined && !cluster.needsMachine(unit)
     if (displaced === 'unchanged') return hasReplacement && retention.hasTakenOver(unit)
-    return displaced === 'stopped' || (displaced === 'replaced' && hasReplacement)
+    if (displaced === 'replaced') return hasReplacement
+    return displaced === 'stopped' || displaced === 'distrusted'
   })
   return sortYielding(finished, byMachineAndUnit)
 }

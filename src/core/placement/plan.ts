@@ -196,11 +196,13 @@ class PlanBuilder {
   *#removeFinishedDisplacements(): Generator<undefined> {
     if (this.#cluster.displacedPlacements.isEmpty) return
     const finished = yield* finishedDisplacements(this.#cluster, this.#retention)
-    yield* forEachYielding(finished, ({ unit, machine }) => this.#removeDisplaced(unit, machine))
+    yield* forEachYielding(finished, ({ unit, machine, displaced }) =>
+      this.#removeDisplaced(unit, machine, displaced === 'distrusted' ? 'distrusted' : 'moved'),
+    )
   }
 
-  #removeDisplaced(unit: UnitName, machine: MachineId): void {
-    if (this.#decideRemoval(unit, machine, { kind: 'moved' }))
+  #removeDisplaced(unit: UnitName, machine: MachineId, kind: 'moved' | 'distrusted'): void {
+    if (this.#decideRemoval(unit, machine, { kind }))
       this.#cluster.displacedPlacements.delete({ unit, machine })
   }
 
@@ -272,7 +274,7 @@ class PlanBuilder {
   }
 
   /**
-   * Evicts the unit from the machines that its new file does not allow. This runs before duplicates are removed, so
+   * Evicts the unit from the machines that may no longer run it. This runs before duplicates are removed, so
    * that a valid placement is kept even after a rollback in the middle of a move.
    */
   #displaceWhereRefused(unit: SchedulerUnit): void {
@@ -515,6 +517,7 @@ class PlanBuilder {
       this.#unplaced.set(unit.name, { oldCopy: 1 })
       return false
     }
+    if (stopsFirst && this.#returnsToOldCopy(unit, oldMachine)) return true
     const best =
       (yield* this.#search(unit)) ??
       (stopsFirst ? (yield* this.#preemption(unit))?.state : yield* this.#preempt(unit))
@@ -531,12 +534,24 @@ class PlanBuilder {
     // preempts other units if necessary. For all other units the replacement comes first.
     if (!stopsFirst) this.#place(unit, best)
     else if (!this.#cluster.machinesOf(unit.name).has(oldMachine))
-      this.#removeDisplaced(unit.name, oldMachine)
+      this.#removeDisplaced(unit.name, oldMachine, 'moved')
     else {
       this.#unplace(unit, oldMachine, { kind: this.#retention.removalReason(unit, oldMachine) })
       // The dependents of the unit cannot stay there without it.
       yield* this.#removeAllBroken()
     }
+    return true
+  }
+
+  /** Ends the displacement of a fenced unit whose machine may run it again. No copy has to stop for that. */
+  #returnsToOldCopy(unit: SchedulerUnit, machine: MachineId): boolean {
+    const { displacedPlacements, machines } = this.#cluster
+    const state = machines.get(machine)
+    if (state === undefined || !displacedPlacements.has({ unit: unit.name, machine })) return false
+    if (displacedPlacements.isJustDisplaced(unit)) return false
+    if (this.#findObstacle(unit, state) !== undefined) return false
+    this.#unplaced.delete(unit.name)
+    this.#place(unit, state)
     return true
   }
 

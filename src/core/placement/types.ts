@@ -79,7 +79,7 @@ export interface SchedulerUnit {
   readonly endedOnMachine?: MachineId
 }
 
-/** A placement whose unit file has changed since the unit was placed. */
+/** A placement whose unit file has changed since the unit was placed, or whose machine has lost a label that it needs. */
 export interface ChangedPlacement {
   readonly unit: UnitName
   readonly machine: MachineId
@@ -96,8 +96,10 @@ export interface ChangedPlacement {
  * - `unchanged`: likewise, but the container has the unit's current file. It runs until its replacement does.
  * - `replaced`: the new container has taken over.
  * - `stopped`: the old container has ended before the new one took over.
+ * - `distrusted`: the machine has lost a restricted label that the old container's file needs. It stops at once.
  */
-export type Displacement = 'begun' | 'replacing' | 'unchanged' | 'replaced' | 'stopped'
+export type Displacement =
+  'begun' | 'replacing' | 'unchanged' | 'replaced' | 'stopped' | 'distrusted'
 
 export interface SchedulerPlacement {
   readonly unit: UnitName

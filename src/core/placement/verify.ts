@@ -272,7 +272,8 @@ function* newlyLeaving(
 
 /**
  * A unit that must never run twice is not placed while an old copy may still run. Its placement is not
- * deleted while the copy on that machine may still run.
+ * deleted while the copy on that machine may still run. A displaced placement may become an ordinary one again,
+ * because that adds no copy.
  */
 function* checkOldCopies(
   snapshot: Snapshot,
@@ -280,13 +281,19 @@ function* checkOldCopies(
 ): Generator<undefined, Violation[]> {
   const copies = oldCopiesIn(snapshot)
   const violations: Violation[] = []
+  const displaced = new Set(
+    snapshot.placements.flatMap((each) => (each.displaced ? `${each.machine}/${each.unit}` : [])),
+  )
   yield* forEachYielding(decisions, (decision) => {
     const { kind, unit } = decision
+    const wasDisplaced = displaced.delete(`${decision.machine}/${unit}`)
     // Both keep the placement with its fence, so its copy still counts.
     if (kind === 'stopFirst' || kind === 'displace') return
     const machine = kind === 'move' ? decision.from : decision.machine
     const oldCopyMachines = copies.machinesOf(unit)
-    const isRefused = kind === 'unplace' ? oldCopyMachines.has(machine) : oldCopyMachines.size > 0
+    const ownCopies = wasDisplaced && oldCopyMachines.has(decision.machine) ? 1 : 0
+    const isRefused =
+      kind === 'unplace' ? oldCopyMachines.has(machine) : oldCopyMachines.size > ownCopies
     if (!isRefused) return
     violations.push({
       unit,

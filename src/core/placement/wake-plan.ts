@@ -131,7 +131,7 @@ const withoutDelays = (snapshot: Snapshot, starting: ReadonlySet<MachineId>): Sn
   leaving: reservationsOfDisplaced(snapshot),
 })
 
-/** A displaced container is not stopping: it keeps its capacity for as long as its update waits. */
+/** A displaced container is not stopping: it keeps its capacity until it is replaced. */
 function reservationsOfDisplaced({ placements, leaving = [] }: Snapshot): SchedulerLeavingUnit[] {
   const keys = new Set(
     placements.flatMap(({ unit, machine, displaced }) => (displaced ? `${machine}/${unit}` : [])),

@@ -3,6 +3,7 @@
  * monotonic clock. A new leader starts from zero: it waits the full time for each lost machine, and forgets earlier cycles.
  */
 import type { ErrorCode } from '../../base/errors.ts'
+import type { PlannedReboot } from '../../base/machines/planned-reboot.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import { type PowerFacts, staysOnLabel, whyShutdownIsUnsafe } from './stays-on.ts'
@@ -102,7 +103,7 @@ export interface CycleSettings {
 /** How long a machine whose BMC says "on" must be lost before it is power-cycled. Infinity means never. */
 export function cycleAfterMs(
   facts: PowerFacts,
-  reboot: { readonly machine: string; readonly isRunning: boolean } | undefined,
+  reboot: PlannedReboot | undefined,
   { lostMs, bootMs }: CycleSettings,
 ): number {
   const { id, drain, metadata, wakeFailed } = facts.machine

@@ -84,7 +84,7 @@ export interface DesiredUnit {
    */
   readonly isLeaving?: boolean
   /**
-   * This machine is not allowed to run the file with `hash`. An old container keeps running, but no new one is started.
+   * The file with `hash` must run on another machine. A container keeps running, but no new one is started.
    */
   readonly isDisplaced?: boolean
   /**

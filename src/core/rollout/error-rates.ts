@@ -13,6 +13,16 @@ export interface Tally {
 /** The responses of a service in about a second, by revision. */
 export type Interval = ReadonlyMap<string, Tally>
 
+export interface Responses {
+  /** The newest comes last. */
+  readonly intervals: readonly Interval[]
+  /**
+   * The new revision has been worse while all its engines answered. A container resolves no names while its engine
+   * hangs, so other errors say nothing about the version.
+   */
+  readonly areErrorsConfirmed: boolean
+}
+
 export type Comparison =
   /** `suspect`: the new revision fails more often, but that may be chance. More requests can still tell. */
   { readonly kind: 'no-worse' | 'suspect' } | { readonly kind: 'worse'; readonly reason: string }

@@ -33,11 +33,13 @@ export function evidenceOf(replica: Replica, input: JudgeInput): Evidence {
   if (!isCompared(replica, input)) return { isInDoubt: false, findings: {} }
   const { service, watch } = input
   const { pointer, turn, rules, machine = '' } = replica
-  const intervals = service.responsesOf(pointer.hash, pointer.revision)
+  const { intervals, areErrorsConfirmed } = service.responsesOf(pointer.hash, pointer.revision)
   const comparison = compareErrorRates(intervals, pointer.revision)
-  if (comparison.kind === 'worse')
+  if (comparison.kind === 'worse' && areErrorsConfirmed)
     return { isInDoubt: true, findings: { failure: comparison.reason } }
   watch.wakeAfter(intervalMs)
+  // The turn neither fails nor passes until the engines answer. Its time under traffic then begins again.
+  if (comparison.kind === 'worse') return { isInDoubt: true, findings: {} }
   // A new leader has no responses yet.
   const isUnmeasured = intervals.length < intervalsMin && (turn?.delayMs ?? 0) > 0
   const hasServedFor = (ms: number): boolean =>

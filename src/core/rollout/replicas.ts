@@ -24,7 +24,7 @@ export interface Replica {
   readonly servesOn: string | undefined
   /** Set if the container for `pointer` has ended and was started again: the time of the last restart. */
   readonly restartedMs: number | undefined
-  /** The new file must run on another machine, and the old container still runs. */
+  /** The unit must run on another machine, and its old container still runs. */
   readonly isDisplaced: boolean
   /** The replica has one container, which serves and has no volume. So another machine could take it over. */
   readonly mayMove: boolean

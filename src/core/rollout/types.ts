@@ -7,7 +7,7 @@ import type {
   StoredUnit,
   UnitStateRecord,
 } from '../records/schemas/unit.ts'
-import type { Interval } from './error-rates.ts'
+import type { Responses } from './error-rates.ts'
 
 /** The settings of a revision that its rollout depends on, as they are for one unit. */
 export interface RolloutRules {
@@ -64,7 +64,7 @@ export interface ServiceSituation {
   /** Undefined if the secret does not exist, or has never asked for a restart. */
   readonly restartVersionOf: (secret: string) => number | undefined
   /** The service's responses in the last minute, since the first question with this `hash` of a pointer. A client's start begins anew. */
-  readonly responsesOf: (hash: string, revision: string) => readonly Interval[]
+  readonly responsesOf: (hash: string, revision: string) => Responses
 }
 
 /** When the controller first saw each fact, on its monotonic clock. A new leader starts with an empty map. */

@@ -1,4 +1,9 @@
 /** What alerts, events and the status need to know about rolling reboots and upgrades. */
+import {
+  isRebootPending,
+  type PlannedReboot,
+  plannedRebootIn,
+} from '../../base/machines/planned-reboot.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { RebootRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
@@ -17,18 +22,24 @@ export function* operationsOf({ reboot, upgrades = [] }: Maintenance) {
     yield { ...upgrade, kind: 'upgrade', commands: describeNextCommands(upgrade) }
 }
 
+/** The running ones come first: a failed operation keeps its turn, while another one may reboot a machine. */
+export function plannedRebootsOf({ reboot, upgrades = [] }: Maintenance): PlannedReboot[] {
+  return [reboot, ...upgrades]
+    .flatMap((record) => plannedRebootIn(record) ?? [])
+    .toSorted((a, b) => Number(b.isRunning) - Number(a.isRunning))
+}
+
 /**
  * Why a machine that sends no heartbeats is expected to be away. A turn explains that only from the request to reboot
  * until the next boot, and only while its time limit runs.
  */
 export function plannedAbsence(
-  { id, bootId, drain }: Pick<MachineRecord, 'id' | 'bootId' | 'drain'>,
-  { reboot, upgrades = [] }: Maintenance,
+  machine: Pick<MachineRecord, 'id' | 'bootId' | 'drain'>,
+  maintenance: Maintenance,
 ): 'rebooting' | 'drained' | undefined {
-  for (const record of [reboot, ...upgrades]) {
-    if (record?.machine !== id || record.state === 'failed' || record.state === 'paused') continue
-    if (record.turn?.stage === 'reboot' && record.turn.bootId === bootId) return 'rebooting'
-  }
+  const reboots = plannedRebootsOf(maintenance)
+  if (reboots.some((each) => each.isRunning && isRebootPending(each, machine))) return 'rebooting'
+  const { drain } = machine
   return drain === undefined || drain.byUpgrade ? undefined : 'drained'
 }
 

@@ -3,6 +3,7 @@
  * operator's requests to its record, and chooses the next machine.
  */
 import { JangadaError } from '../../base/errors.ts'
+import { plannedRebootIn } from '../../base/machines/planned-reboot.ts'
 import type { RebootRecord, UpgradeRecord } from '../records/schemas/upgrade.ts'
 import type { VolumeSet } from '../records/schemas/volume.ts'
 import type { UpgradeMachine } from './next-step.ts'
@@ -87,8 +88,7 @@ export function resumeReboot({ reboot, lost }: RebootSituation): RebootRecord {
 /** A machine that may have been told to reboot completes its turn, unless an obstacle holds its reboot up. */
 export function cancelReboot({ reboot }: RebootSituation): RebootRecord {
   const current = requireReboot(reboot)
-  const isRebooting = current.state === 'running' && current.turn?.stage === 'reboot'
-  const kept = isRebooting ? current : withoutTurn(current)
+  const kept = plannedRebootIn(current)?.isRunning === true ? current : withoutTurn(current)
   return { ...kept, state: 'running', isCancelled: true }
 }
 
@@ -110,13 +110,13 @@ export const skipMachine = (reboot: RebootRecord, id: string, reason: string): R
 
 /** Why the reboot leaves out a waiting machine that is not there. `status` is undefined if the machine has left. */
 export function whyAbsent(
-  { absent, machine, turn }: RebootRecord,
+  reboot: RebootRecord,
   id: string,
   status: UpgradeMachine['status'] | undefined,
 ): string | undefined {
   if (status === undefined) return 'it has left the cluster'
-  if (status === 'ready' || (id === machine && turn?.stage === 'reboot')) return undefined
-  return status === 'off' || absent.includes(id) ? `it is ${status}` : undefined
+  if (status === 'ready' || plannedRebootIn(reboot)?.machine === id) return undefined
+  return status === 'off' || reboot.absent.includes(id) ? `it is ${status}` : undefined
 }
 
 /**

@@ -1,5 +1,7 @@
 /** Applies an operator's request to the upgrade record, or refuses it with a hint about what to do next. */
+import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
+import { type PlannedReboot, plannedRebootIn } from '../../base/machines/planned-reboot.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { isSameRelease } from './image-versions.ts'
 
@@ -139,11 +141,8 @@ export function withoutUnits(upgrade: UpgradeRecord): UpgradeRecord {
  * The reboot for which the upgrade waits. Operator requests must not end this wait. Otherwise a second machine would go
  * down at the same time.
  */
-export function findReboot({ state, machine, turn, absent }: UpgradeRecord) {
-  if (state === 'failed' || machine === undefined || turn?.stage !== 'reboot') return undefined
-  // A complete upgrade continues only for absent machines.
-  return state === 'done' && !absent.includes(machine) ? undefined : { machine, turn }
-}
+export const findReboot = (upgrade: UpgradeRecord): PlannedReboot | undefined =>
+  upgrade.state === 'failed' ? undefined : plannedRebootIn(upgrade)
 
 /**
  * The machine that might be replacing its binary right now. It must remain the upgrade's current machine. Otherwise a
@@ -175,7 +174,9 @@ export function progressForNewTarget(
   if (replacing !== undefined) return { absent: [...lost], machine: replacing }
   const reboot = current && findReboot(current)
   if (reboot === undefined) return { absent: [...lost] }
-  const { machine, turn } = reboot
+  const { machine } = reboot
+  const turn = current?.turn
+  assert(turn?.stage === 'reboot', 'a planned reboot has its turn')
   const absent = lost.filter((id) => id !== machine)
   return { absent, machine, turn: { ...turn, hasNewTarget: true } }
 }

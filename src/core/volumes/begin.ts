@@ -1,6 +1,7 @@
 /** Decides whether an operation on a bundle may begin, and on which machine its data ends up. */
 import { JangadaError } from '../../base/errors.ts'
 import { isFlapping, totalLostMs } from '../../base/machines/losses.ts'
+import { isRebootPending, type PlannedReboot } from '../../base/machines/planned-reboot.ts'
 import { conditionOf, rebootMsMax } from '../../base/machines/status.ts'
 import type { VolumeLoss, VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -40,14 +41,6 @@ export interface Candidate {
   readonly refusal: string | undefined
   /** The drain is the only reason for the refusal, so the machine is the last resort of a failover. */
   readonly isOnlyDrained?: true
-}
-
-/** The reboot that a turn has recorded (`core/upgrade/turn.ts`). It is over when the machine has another boot id. */
-export interface PlannedReboot {
-  readonly machine: string
-  readonly bootId: string
-  /** False while its upgrade or rolling reboot is paused or has failed. */
-  readonly isRunning: boolean
 }
 
 export interface Situation extends Machines {
@@ -292,7 +285,7 @@ function needingPool(
 }
 
 const isRebooting = (id: string, { reboot, machine }: Situation): boolean =>
-  reboot?.machine === id && reboot.bootId === machine(id)?.bootId
+  isRebootPending(reboot, machine(id))
 
 /** While the machines reboot in turn, the standby that has come back last will not have to pass the volumes on. */
 function rebootedFirst(holders: Candidate[], { records, machine }: Situation): Candidate[] {

@@ -2,7 +2,11 @@
  * The restricted labels that a machine needs to get a volume's data, as a standby or as the target of an operation. The
  * volume's record keeps the rules of its units, because the data outlives them.
  */
-import { isRestrictedLabel, restrictedPrefix } from '../../base/machines/restricted-label.ts'
+import {
+  meetsRequirement,
+  restrictedRequirementsOf,
+  unmeetableRequirement,
+} from '../../base/machines/restricted-label.ts'
 import { serviceOf } from '../../base/units/services.ts'
 import { labelRulesCharactersMax } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -31,17 +35,12 @@ export function labelRulesOf(
   const byText = new Map([...kept, ...current].map((rule) => [ruleText(rule), rule]))
   const rules = [...byText.keys()].toSorted().flatMap((text) => byText.get(text) ?? [])
   if (JSON.stringify(rules).length <= labelRulesCharactersMax) return rules
-  return [{ service: rules[0]?.service ?? '', key: restrictedPrefix, values: [] }]
+  return [{ service: rules[0]?.service ?? '', ...unmeetableRequirement }]
 }
 
 function rulesOfUser({ name, rules }: VolumeUser): LabelRule[] {
   const service = serviceOf(name)
-  const all: LabelRule[] = []
-  for (const [key, values] of Object.entries(rules.metadata))
-    all.push({ service, key, values: [...values] })
-  for (const { key, value } of rules.excludedMetadata)
-    all.push({ service, key, values: [value], isExcluded: true })
-  return all.filter(({ key }) => isRestrictedLabel(key))
+  return restrictedRequirementsOf(rules).map((requirement) => ({ service, ...requirement }))
 }
 
 const ruleText = ({ key, values, isExcluded }: LabelRule): string =>
@@ -56,15 +55,12 @@ export function labelRefusalOf(
     labelRulesOf(records.find((each) => each.name === name) ?? { name }, bundle),
   )
   return (machine) => {
-    const broken = rules.find((rule) => machine === undefined || !meets(machine, rule))
+    const broken = rules.find(
+      (rule) => machine === undefined || !meetsRequirement(machine.metadata, rule),
+    )
     if (broken === undefined) return undefined
     return broken.values.length === 0
       ? 'the units of the volume have too many rules for restricted labels'
       : `the data of ${broken.service} ${ruleText(broken)}`
   }
-}
-
-function meets({ metadata }: MachineRecord, { key, values, isExcluded }: LabelRule): boolean {
-  const hasValue = values.some((value) => metadata[key] === value)
-  return isExcluded ? !hasValue : hasValue
 }

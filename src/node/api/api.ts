@@ -1,4 +1,5 @@
 /** The HTTP API of one node, as the web server needs it: routes, permissions and errors. */
+import { isJangadaError } from '../../base/errors.ts'
 import { alertRoutes } from './alerts/alerts.ts'
 import { silenceRoutes } from './alerts/silences.ts'
 import { autoscalerRoutes } from './autoscalers/autoscalers.ts'
@@ -204,6 +205,13 @@ export function checkedAccess(
       // A restricted worker does not check the caller. It forwards the request to a voter, which does.
       const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
       if (isCheckedHere && (bearer ?? machine) !== undefined) await copy.refresh(upToDateMs)
+      try {
+        return await authorize(context, client, permissions)
+      } catch (error) {
+        if (!isJangadaError(error, 'JGD_TOKEN_INVALID')) throw error
+      }
+      // The token may be newer than this node's copy.
+      await copy.catchUp()
       return authorize(context, client, permissions)
     },
     openRequests: new OpenRequests({

@@ -1,8 +1,7 @@
 import type { Revision } from '../../base/ids.ts'
+import type { PlannedReboot } from '../../base/machines/planned-reboot.ts'
 import { reboots, upgrades } from '../../core/records/keyspace.ts'
-import type { Maintenance } from '../../core/upgrade/maintenance.ts'
-import { findReboot } from '../../core/upgrade/requests.ts'
-import type { PlannedReboot } from '../../core/volumes/begin.ts'
+import { type Maintenance, plannedRebootsOf } from '../../core/upgrade/maintenance.ts'
 import { listRecords } from './follow.ts'
 import type { Compare } from '../../core/store/types.ts'
 import type { Upgrades } from '../../core/upgrade/upgrades.ts'
@@ -33,13 +32,5 @@ export async function readUpgradesToChange(
 /** The machine that a rolling reboot or an upgrade has told to reboot. */
 export async function readPlannedReboot(store: RecordReader): Promise<PlannedReboot | undefined> {
   const reboot = await readLocalRecord(store, reboots, 'current')
-  // A failed upgrade keeps its turn, while another one may reboot a machine.
-  const all = await readUpgrades(store)
-  const withTurn = [...all.filter(findReboot), ...all.filter(({ state }) => state === 'failed')]
-  for (const progress of [reboot?.value, ...withTurn]) {
-    const { machine, turn, state } = progress ?? {}
-    if (machine !== undefined && turn?.stage === 'reboot')
-      return { machine, bootId: turn.bootId, isRunning: state !== 'paused' && state !== 'failed' }
-  }
-  return undefined
+  return plannedRebootsOf({ reboot: reboot?.value, upgrades: await readUpgrades(store) })[0]
 }

@@ -6,11 +6,15 @@
  * Invariant: the converted data differs from the records only where `#changed` lists a change.
  */
 import { machineId, unitName } from '../../base/ids.ts'
+import {
+  type LabelRequirement,
+  labelRequirementsOf,
+  meetsRequirement,
+} from '../../base/machines/restricted-label.ts'
 import { Pairs } from '../../base/collections/pairs.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
-import { isDisplacedByLabels } from '../../core/placement/displaced.ts'
 import type {
   Displacement,
   SchedulerLeavingUnit,
@@ -301,10 +305,11 @@ export class SchedulerInput {
     if (this.isDisplaced(placement)) {
       const name = unitName(placement.unit)
       const machine = machineId(placement.machine)
+      const stage = this.#leader?.displacementOf(placement) ?? 'replacing'
       return {
         unit: name,
         machine,
-        displaced: this.#leader?.displacementOf(placement) ?? 'replacing',
+        displaced: this.#isTrusted(placement) ? stage : 'distrusted',
         ...(placement.fence && { fence: { isLeaving: false, hasStopped: false } }),
       }
     }
@@ -325,8 +330,16 @@ export class SchedulerInput {
 
   #lacksLabel(placement: PlacementRecord): boolean {
     const unit = this.#units.get(placement.unit)
-    const machine = this.#machines.get(placement.machine)
-    return unit !== undefined && machine !== undefined && isDisplacedByLabels(unit, machine)
+    return unit !== undefined && !this.#meetsAll(placement.machine, labelRequirementsOf(unit.rules))
+  }
+
+  #isTrusted({ machine, restrictedLabels = [] }: PlacementRecord): boolean {
+    return this.#meetsAll(machine, restrictedLabels)
+  }
+
+  #meetsAll(machine: string, requirements: readonly LabelRequirement[]): boolean {
+    const labels = this.#machines.get(machine)?.metadata ?? {}
+    return requirements.every((requirement) => meetsRequirement(labels, requirement))
   }
 
   /**
@@ -335,13 +348,15 @@ export class SchedulerInput {
    */
   isDisplaced(placement: PlacementRecord): boolean {
     if (placement.displaced === undefined) return false
-    return (
-      this.#records.unit(placement.unit)?.hash === placement.hash && this.canBeDisplaced(placement)
-    )
+    return this.#records.unit(placement.unit)?.hash === placement.hash && this.#canWait(placement)
   }
 
   /** Whether the placement's container could keep running until its replacement on another machine takes over. */
-  canBeDisplaced({ unit: name, machine: id, fence }: PlacementRecord): boolean {
+  canBeDisplaced(placement: PlacementRecord): boolean {
+    return this.#canWait(placement) && this.#isTrusted(placement)
+  }
+
+  #canWait({ unit: name, machine: id, fence }: PlacementRecord): boolean {
     const record = this.#records.unit(name)
     const unit = this.#units.get(name)
     const machine = this.#machines.get(id)

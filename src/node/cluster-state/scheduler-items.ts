@@ -28,7 +28,7 @@ export interface PlacementContext {
   readonly isStuck: boolean
   /** See `SchedulerPlacement.isDisplaceable`. */
   readonly isDisplaceable: boolean
-  /** See `isDisplacedByLabels`. */
+  /** The machine's labels rule the unit out, and its container may wait there for a replacement. */
   readonly lacksLabel: boolean
   readonly wallMs: number
 }

@@ -68,6 +68,8 @@ const usageAgeMsMax = 2.5 * finestStepMs
 const withoutMemberMsMax = 600_000
 /** In each step, the leader probes only this many of the machines that were lost last. */
 const probedMachinesMax = 16
+/** The proxy of a lost machine counts as serving for this long at most. It gets no new routes, and its alert has long fired. */
+const lostProxyMsMax = 3_600_000
 
 /** The history as the API reads it. No method checks permissions. */
 export interface MetricsHistory {
@@ -379,7 +381,7 @@ export class HistoryKeeper implements MetricsHistory {
     }
     this.#leaderClockOffsetMs = undefined
     const nowMs = clock.wallMs()
-    const runningLostCount = leading.requests.isCurrent ? await this.#countRunningLost() : 0
+    const runningLostCount = leading.requests.isCurrent ? await this.#countRunningLost(leading) : 0
     const slices = new TimeSlices(clock)
     const recording = leading.recorder.record(stepStart(nowMs, finestStepMs), {
       machines: core.machineRecords,
@@ -401,11 +403,13 @@ export class HistoryKeeper implements MetricsHistory {
     await this.#files.save(await slices.runToEnd(this.#history.downsample(nowMs)))
   }
 
-  /** Counts the lost machines whose kernels answer. Their containers serve on. */
-  async #countRunningLost(): Promise<number> {
+  /** Counts the lost machines with a proxy whose kernels answer. Their containers serve on. */
+  async #countRunningLost({ recorder }: Leading): Promise<number> {
     const { machineRecords, connections } = this.#options.core
+    const oldestMs = this.#options.clock.wallMs() - lostProxyMsMax
     const probes = machineRecords
       .filter(({ status, drain, power }) => status === 'lost' && !drain && !power)
+      .filter(({ id, statusSinceMs }) => statusSinceMs > oldestMs && recorder.mayRunProxy(id))
       .toSorted((a, b) => b.statusSinceMs - a.statusSinceMs)
       .slice(0, probedMachinesMax)
       .map(({ id }) => connections.probeKernel(id))

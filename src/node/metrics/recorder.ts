@@ -24,7 +24,7 @@ import {
   tableNames,
   type Values,
 } from '../../core/metrics/series.ts'
-import { jobs, networkMembers, placements } from '../../core/records/keyspace.ts'
+import { jobs, leavingUnits, networkMembers, placements } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Store } from '../../core/store/store.ts'
@@ -76,7 +76,7 @@ export interface RecorderOptions {
 /** The facts about the cluster that no machine reports. */
 export interface ClusterFacts {
   readonly machines: readonly Pick<MachineRecord, 'id' | 'status' | 'power'>[]
-  /** The number of lost machines that still run. Their placements are gone, so each of them may have a proxy. */
+  /** The number of lost machines that still run, and may have a proxy. */
   readonly runningLostCount?: number
   /** Undefined before the leader's first plan. */
   readonly unplacedUnitCount: number | undefined
@@ -230,8 +230,13 @@ export class Recorder {
     return silent.length + runningLostCount
   }
 
-  #hasProxy(machine: string): boolean {
-    const key = `${placements.prefix}${machine}/${proxyPrefix}@`
+  /** Whether the machine has a proxy, or has not reported the end of its last one. */
+  mayRunProxy(machine: string): boolean {
+    return this.#hasProxy(machine) || this.#hasProxy(machine, leavingUnits)
+  }
+
+  #hasProxy(machine: string, { prefix }: { readonly prefix: string } = placements): boolean {
+    const key = `${prefix}${machine}/${proxyPrefix}@`
     const found = this.#options.store().range({ key, rangeEnd: prefixEnd(key), limit: 1 })
     return found.kind === 'range' && found.result.items.length > 0
   }

@@ -1,7 +1,6 @@
-/** A rolling update gives a unit a new file that excludes its current machine. Here, `web` now needs machine 2. */
+/** A unit may no longer run on its machine. Here, `web` now needs machine 2. */
 import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
-import { isDisplacedByLabels } from '../../../src/core/placement/displaced.ts'
 import { Explainer } from '../../../src/core/placement/explain.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Displacement, SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
@@ -21,7 +20,7 @@ function decisionsOf(changes: Partial<Snapshot>): string[] {
   return decisions.map((each) => `${each.kind} ${each.unit} ${Number.parseInt(each.machine, 16)}`)
 }
 
-t.test('only a rolling update displaces a placement', async (t) => {
+t.test('a placement is displaced only if its container can keep running', async (t) => {
   const placements = [{ ...changed, isDisplaceable: true } as const]
   t.same(decisionsOf({ placements }), ['displace web@1.service 1'])
   t.same(decisionsOf({ placements: [changed] }), [
@@ -47,6 +46,8 @@ t.test(
     t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
     t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has since failed')
     t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
+    t.same(at('distrusted'), ['unplace web@1.service 1', 'place web@1.service 2'])
+    t.same(at('distrusted', on(2, web)), ['unplace web@1.service 1'])
   },
 )
 
@@ -86,9 +87,14 @@ t.test('a unit preempts others instead of waiting for a displaced container', as
   t.notOk(at('stopped').includes('place urgent.service 2'), 'the capacity will soon be free')
 })
 
-t.test('no container waits on a machine that has lost a restricted label', async (t) => {
-  const waits = (key: string) =>
-    isDisplacedByLabels(unit('a.service', { metadata: { [key]: ['a'] } }), machine(1))
-  t.ok(waits('zone'))
-  t.notOk(waits('restricted.zone'))
+t.test('a fenced unit returns only to the machine of its displaced container', async (t) => {
+  const writer = unit('writer.service', { fencing: 'stop' })
+  const fence = { isLeaving: false, hasStopped: false }
+  const placements = [{ ...on(2, writer), displaced: 'unchanged', fence } as const]
+  const snapshot = { machines, units: [writer], placements }
+  t.same(decisionsOf(snapshot), ['place writer.service 2'])
+  const refused = [{ rule: 'old-copy' }]
+  t.match(checkPlan(snapshot, [{ kind: 'place', ...on(1, writer) }]), refused)
+  const stop = { kind: 'stopFirst', ...on(2, writer), reason: { kind: 'moved' } } as const
+  t.match(checkPlan(snapshot, [stop, { kind: 'place', ...on(2, writer) }]), refused)
 })

@@ -63,7 +63,7 @@ t.test('some lost machines are never cycled', async (t) => {
   const afterMs = (changes: Partial<MachineRecord>, facts = {}, stage?: 'drain' | 'reboot') =>
     cycleAfterMs(
       { machine: { ...machine, ...changes }, ...facts } as PowerFacts,
-      stage === 'reboot' ? { machine: 'a', isRunning: true } : undefined,
+      stage === 'reboot' ? { machine: 'a', bootId: 'boot', isRunning: true } : undefined,
       { lostMs: 1, bootMs: 2 },
     )
   t.equal(afterMs({}), 1)

@@ -290,7 +290,7 @@ export class World {
       responsesOf: (hash) => {
         const intervals = this.#responses.get(hash) ?? []
         this.#responses.set(hash, intervals)
-        return intervals
+        return { intervals, areErrorsConfirmed: true }
       },
     }
   }

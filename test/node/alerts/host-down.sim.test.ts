@@ -15,10 +15,11 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { write } from '../../sim/helpers/cluster-helpers.ts'
-import { request } from '../../sim/helpers/unit-helpers.ts'
+import { machinesRunning, request } from '../../sim/helpers/unit-helpers.ts'
 import { testEnvironment } from '../../tools/cli/fixture.ts'
 import { simulatedEnvironment } from '../../tools/cli/simulated-environment.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 
 t.setTimeout(600_000)
@@ -325,6 +326,59 @@ t.test('a version is not blamed for the errors of a replica whose engine hangs',
   t.match(await cli('events'), '5xx', 'errors count again when the engine answers')
 })
 
+t.test('a version that fails requests gets no further replica while an engine hangs', async (t) => {
+  const { cluster, cli, up } = await start(t, 3)
+  const deploy = { replicas: 3, update_config: { order: 'start-first', monitor: '10s' } }
+  const shop = (version: number) => ({ web: { ...site('shop'), environment: { version }, deploy } })
+  const revisionOf = (replica: number) =>
+    cluster.records.units.values.find(({ name }) => name === `shop-web@${replica}.service`)
+      ?.revision
+  let isBroken = false
+  await up('shop', shop(0))
+  sendRequests(cluster, (revision) => isBroken && revision > 0)
+  await cluster.runFor(20_000)
+  const old = revisionOf(3)
+  await up('shop', shop(1), ' --no-wait')
+  t.ok(await cluster.runUntil(() => revisionOf(2) !== old, 60_000))
+  const { engine } = cluster.machineNamed(machinesRunning(cluster, 'shop-web@1.service')[0]!)!
+  engine.hang()
+  isBroken = true
+  await cluster.runFor(100_000)
+  t.equal(revisionOf(3), old)
+  engine.resume()
+  await cluster.runFor(20_000)
+  t.match(await cli('events'), '5xx')
+  t.equal(revisionOf(3), old)
+})
+
+t.test('a silent proxy does not delay the check of a new version', async (t) => {
+  const { cluster, cli, up } = await start(t, 2)
+  const deploy = { replicas: 2, ...on('m1') }
+  const shop = (version: number) => ({ web: { ...site('shop'), environment: { version }, deploy } })
+  await up('shop', shop(0))
+  sendRequests(cluster, (revision) => revision > 0)
+  await cluster.runFor(20_000)
+  const [{ engine }, silent] = cluster.machines as [SimulatedMachine, SimulatedMachine]
+  silent.engine.exec = () => new Promise(() => undefined)
+  const old = new Set(engine.running.map(({ id }) => id))
+  await up('shop', shop(1), ' --no-wait')
+  await cluster.runUntil(() => engine.running.some(({ id }) => !old.has(id)), 60_000)
+  await cluster.runFor(12_000)
+  t.match(await cli('events'), '5xx')
+})
+
+t.test('a lost machine that still runs keeps replicas only if it has a proxy', async (t) => {
+  const { cluster, cli, up } = await start(t, 3)
+  await up('shop', { web: { ...site('shop'), deploy: { replicas: 3 } } })
+  sendRequests(cluster, () => false)
+  await cluster.runFor(20_000)
+  cluster.machines.find(({ proxy }) => proxy.routesText === undefined)!.crash()
+  await cluster.runFor(25_000)
+  await cli('service autoscale set shop/web --max 5 --requests 1000 --down-after 0s')
+  await cluster.runFor(20_000)
+  t.match(await cli('hosts'), /shop-web +1 /)
+})
+
 t.test('a proxy that is not measured shows in the history, and removes no replica', async (t) => {
   const { cluster, cli, up } = await start(t, 2)
   await up('shop', { web: { ...site('shop'), deploy: { replicas: 3, ...on('m1') } } })
@@ -358,4 +412,11 @@ t.test('a proxy that is not measured shows in the history, and removes no replic
   silent.losePower()
   await cluster.runFor(15_000)
   t.equal(await unmeasuredProxies(), 0, 'it is off')
+  silent.restorePower()
+  silent.crash()
+  await cluster.runFor(25_000)
+  t.equal(await unmeasuredProxies(), 1)
+  first!.stepWallClock(3_600_000)
+  await cluster.runFor(25_000)
+  t.equal(await unmeasuredProxies(), 0, 'it has been lost for an hour')
 })

@@ -1,4 +1,4 @@
-/** Within a second after a token is revoked, every node that can reach a quorum refuses the token. */
+/** Every node that can reach a quorum accepts a new token at once, and refuses a revoked one within a second. */
 import t from 'tap'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { RouteResponse } from '../../../src/node/api/call-route.ts'
@@ -14,11 +14,15 @@ const shape = { machines: 4, voters: 3, workers: 1 } as const
 async function start(seed: number): Promise<{ cluster: SimulatedCluster; bearer: string }> {
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
+  return { cluster, bearer: await addToken(cluster) }
+}
+
+async function addToken(cluster: SimulatedCluster): Promise<string> {
   const { enrol } = cluster.leader!.machine.process!.core!
   const ca = await cluster.time.runUntilSettled(enrol.clusterKeys.requireCa(), timeoutMs)
   const request = { scope: 'read', roleCeiling: 'worker', uses: 1, lifetimeMs: 1e9 } as const
   const created = createToken(enrol, ca.certificatePem, request)
-  return { cluster, bearer: (await cluster.time.runUntilSettled(created, timeoutMs)).text }
+  return (await cluster.time.runUntilSettled(created, timeoutMs)).text
 }
 
 function ask(
@@ -90,3 +94,15 @@ t.test(
     t.equal(await codeFrom(cutOff), 'JGD_TOKEN_INVALID')
   },
 )
+
+t.test('a follower that is behind accepts a new token', async (t) => {
+  const { cluster, bearer } = await start(3)
+  const leader = cluster.leader!.machine
+  const follower = cluster.machines.find(
+    (machine) => machine !== leader && machine.spec.roleCeiling !== 'worker',
+  )!
+  cluster.network.setQuality(leader.host, follower.host, { delayMsMin: 40, delayMsMax: 40 })
+  await cluster.runFor(500)
+  t.equal((await ask(cluster, follower, '/v1/units', bearer)).status, 200)
+  t.equal((await ask(cluster, follower, '/v1/units', await addToken(cluster))).status, 200)
+})

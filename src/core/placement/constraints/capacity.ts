@@ -169,7 +169,7 @@ export function capacityObstacle(
   return undefined
 }
 
-/** Whether a leaving unit frees its capacity soon. A displaced container keeps its capacity while its update waits. */
+/** Whether a leaving unit frees its capacity soon. A displaced container keeps its capacity until it is replaced. */
 const isStopping = (unit: UnitName, { machine }: MachineState, cluster: SchedulerView): boolean =>
   !cluster.displacedPlacements.keepsRunning({ unit, machine: machine.id })
 

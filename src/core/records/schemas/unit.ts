@@ -126,6 +126,14 @@ const needs = Type.Object({
   ports: Type.Array(Type.Object({ port: text, ip: text }), { maxItems: 65_536 }),
 })
 
+const labelText = Type.String({ maxLength: labelRulesCharactersMax })
+/** See `LabelRequirement`. */
+const labelRequirementFields = {
+  key: labelText,
+  values: Type.Array(labelText),
+  isExcluded: Type.Optional(Type.Literal(true)),
+}
+
 /**
  * `/jangada/placements/MACHINE/UNIT`: assigns the unit to the machine. The generation of a placement is the
  * create revision of its key. It grows with every placement, needs no counter, and is unique.
@@ -153,9 +161,11 @@ export const placementSchema = Type.Object({
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**
    * The file with `hash` must run on another machine. The agent keeps the old container, and starts no new one.
-   * `needs` are those of the old file.
+   * `needs` and `restrictedLabels` are those of the old file.
    */
   displaced: Type.Optional(Type.Literal(true)),
+  /** See `restrictedLabelsOf`. Absent if the file names no restricted label. */
+  restrictedLabels: Type.Optional(Type.Array(Type.Object(labelRequirementFields))),
   /** Present when the unit must never run on two machines at once (`Fencing=stop`). */
   fence: Type.Optional(
     Type.Object({
@@ -203,14 +213,10 @@ export type LeavingRecord = Type.Static<typeof leavingSchema>
 /** No unit is expected to have more writable host paths. Beyond this limit, the oldest are dropped. */
 export const volumePathsMax = 64
 
-const labelText = Type.String({ maxLength: labelRulesCharactersMax })
-/** A machine's label `key` must have one of the values, or with `isExcluded` none of them. */
 const labelRuleSchema = Type.Object({
   /** The service whose file has, or last had, the rule. */
   service: text,
-  key: labelText,
-  values: Type.Array(labelText),
-  isExcluded: Type.Optional(Type.Literal(true)),
+  ...labelRequirementFields,
 })
 export type LabelRule = Type.Static<typeof labelRuleSchema>
 

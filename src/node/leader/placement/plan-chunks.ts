@@ -18,7 +18,7 @@ const operationCosts = { place: 2, unplace: 4, stopFirst: 4, displace: 4, move: 
  */
 const valueBytesMax = 2 ** 20
 /** Upper bounds on the size of a record without ports, and on the size that each port adds. */
-const recordBytes = 1024
+const recordBytes = 2048
 const portBytes = 80
 
 /** Returns a unit's ports and volumes, which determine the size of its records. */

@@ -15,6 +15,7 @@ import type {
   UnitRecord,
 } from '../../../core/records/schemas/unit.ts'
 import type { Decision, Removal } from '../../../core/placement/decisions.ts'
+import { restrictedLabelsOf } from '../../../core/placement/displaced.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
@@ -312,6 +313,8 @@ export class PlanWrites {
     const needs = needsOfRecord(item.value)
     const { memoryBytes, nanoCpus } = needs
     const ended = this.#finalStateOf(item.value, oldPlacement)
+    const { rules } = unitFileOf(item.value)
+    const restrictedLabels = rules === undefined ? [] : restrictedLabelsOf(rules)
     return {
       v: 1,
       unit,
@@ -324,7 +327,8 @@ export class PlanWrites {
       ...(retries !== undefined && { retries }),
       ...(stopGraceMs !== undefined && { stopGraceMs }),
       ...(hold !== undefined && { hold }),
-      ...fenceOf(unitFileOf(item.value).rules, oldPlacement),
+      ...fenceOf(rules, oldPlacement),
+      ...(restrictedLabels.length > 0 && { restrictedLabels }),
       ...(oldPlacement?.moving && { moving: oldPlacement.moving }),
       ...(!reservesNothing(needs) && { needs: { memoryBytes, nanoCpus, ports: [...needs.ports] } }),
       ...(ended && { ended }),

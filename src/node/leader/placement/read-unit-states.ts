@@ -46,6 +46,8 @@ export interface PlacementState {
    * answered.
    */
   readonly isWaiting: boolean
+  /** The agent has reported on this placement, possibly before a reboot. */
+  readonly isReported?: boolean
   /** The progress of the move. Undefined unless the placement is displaced. */
   readonly displacement?: Displacement | undefined
 }
@@ -75,6 +77,7 @@ export async function readUnitStates(
       placement,
       isOldFileGone,
       isWaiting,
+      isReported: state !== undefined,
       isInDesiredState: await isInDesiredState(store, placement.value, state, ofUnit),
       isDown: isUnitDown(state),
       hasStarted: state !== undefined && hasStarted(state),

@@ -3,9 +3,13 @@
  * agents, and with changes that depend only on time.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
-import { engineRecovering } from '../../../core/conditions/engine-ready.ts'
+import {
+  engineRecovering,
+  engineStarting,
+  engineStartMsMax,
+} from '../../../core/conditions/engine-ready.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { ConditionRecord, MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
   CrashRecord,
   PlacementRecord,
@@ -146,14 +150,23 @@ export class SchedulerUpdater {
     if (this.#input.unit(unit)?.rules.global === true) return false
     const state = this.#stateOf({ machine, unit })
     if (state === undefined) return false
-    return (state.isWaiting && !this.#startsAgain(machine)) || this.#isEngineOverdue(machine, unit)
+    const isBlocked = state.isWaiting && !this.#startsSoon(machine, state)
+    return isBlocked || this.#isEngineOverdue(machine, unit)
   }
 
-  /** The condition outlasts a hang. Containers often restart in that time, because the hang has failed their health checks. */
-  #startsAgain(machine: string): boolean {
+  #startsSoon(machine: string, { isReported }: PlacementState): boolean {
     if (this.#input.machine(machine)?.readonlyFilesystem === true) return false
+    const condition = this.#engineConditionOf(machine)
+    // After a boot, the machine's own units wait for its engine. Otherwise they would pile up on the fastest machines.
+    if (condition?.reason === engineStarting)
+      return isReported === true && this.#statesWallMs - condition.sinceMs < engineStartMsMax
+    // The condition outlasts a hang. Containers often restart in that time, because the hang has failed their health checks.
+    return condition?.isAnswering === true
+  }
+
+  #engineConditionOf(machine: string): ConditionRecord | undefined {
     const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
-    return conditions.some(({ isAnswering }) => isAnswering)
+    return conditions.find(({ type }) => type === 'EngineReady')
   }
 
   /**
@@ -162,8 +175,7 @@ export class SchedulerUpdater {
    */
   #isEngineOverdue(machine: string, unit: string): boolean {
     if (this.#input.unit(unit)?.isJobInstance !== true) return false
-    const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
-    const condition = conditions.find(({ type }) => type === 'EngineReady')
+    const condition = this.#engineConditionOf(machine)
     if (condition === undefined || condition.reason === engineRecovering) return false
     // `sinceMs` is the time when the condition's reason last changed.
     return this.#statesWallMs - condition.sinceMs >= instanceWaitsForEngineMs

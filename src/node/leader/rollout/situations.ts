@@ -13,7 +13,7 @@ import type {
 } from '../../../core/rollout/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { ResponseCollector } from './responses.ts'
+import { type ResponseCollector, unmeasured } from './responses.ts'
 
 export function readSituation(
   model: ClusterModel,
@@ -43,7 +43,7 @@ export function readSituation(
       rulesOf(unit, id, files.get(id) ?? model.revisions.get(name, id)?.value.file),
     restartVersionOf: (secret) => model.secrets.get(secret)?.value.restartVersion,
     responsesOf: (hash, revision) =>
-      responses?.intervalsOf(name, revision, `${hash} ${request}`) ?? [],
+      responses?.responsesOf(name, revision, `${hash} ${request}`) ?? unmeasured,
   }
 }
 

@@ -117,7 +117,7 @@ export class EndedUnits {
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
   }
 
-  /** In a rolling update, a replacement has failed even if it exits with 0, because the old container still runs. */
+  /** The replacement of a displaced container has failed even if it exits with 0, because the old container still runs. */
   async #isFailedReplacement({ unit, machine, run }: UnitStateRecord): Promise<boolean> {
     for (const other of this.#moving.otherPlacements(unit, machine)) {
       if (!hasFailed({ run }) && other.value.displaced !== true) continue

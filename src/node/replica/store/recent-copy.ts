@@ -4,11 +4,13 @@
  * read confirms that the copy is current.
  */
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import { type Clock, waitAtMost } from '../../../ports/clock.ts'
+import { type Clock, sleep, waitAtMost } from '../../../ports/clock.ts'
 import type { StoreAccess } from '../store-access.ts'
 
 /** Without a quorum, a caller waits no longer than this. The copy is then used as it is. */
 const waitMs = 1000
+/** Strangers can cause `catchUp`, so it sends at most one read in this time. */
+const catchUpEveryMs = 50
 
 /** Simultaneous callers wait for the same read. */
 export class RecentCopy {
@@ -19,6 +21,8 @@ export class RecentCopy {
   /** The time of the last failed attempt to confirm the copy. */
   #failedAtMs = -Infinity
   #reading: Promise<void> | undefined
+  /** The read of `catchUp` that has not begun yet. */
+  #nextRead: Promise<void> | undefined
 
   constructor(store: Pick<StoreAccess, 'range'>, clock: Clock) {
     this.#store = store
@@ -32,8 +36,30 @@ export class RecentCopy {
   async refresh(maxAgeMs: number): Promise<void> {
     const newestMs = Math.max(this.#currentAtMs, this.#failedAtMs)
     if (this.#clock.monotonicMs() < newestMs + maxAgeMs) return
-    this.#reading ??= this.#read().finally(() => (this.#reading = undefined))
+    await this.#joinRead()
+  }
+
+  /**
+   * Resolves when the copy has everything that was committed before this call, or when no quorum can confirm that. Never
+   * rejects.
+   */
+  async catchUp(): Promise<void> {
+    if (this.#clock.monotonicMs() < this.#failedAtMs + waitMs) return
+    this.#nextRead ??= this.#readAfterPause()
+    await this.#nextRead
+  }
+
+  /** A read that is under way may have begun before the write that the caller needs. */
+  async #readAfterPause(): Promise<void> {
+    await sleep(this.#clock, catchUpEveryMs)
     await this.#reading
+    this.#nextRead = undefined
+    await this.#joinRead()
+  }
+
+  #joinRead(): Promise<void> {
+    this.#reading ??= this.#read().finally(() => (this.#reading = undefined))
+    return this.#reading
   }
 
   async #read(): Promise<void> {

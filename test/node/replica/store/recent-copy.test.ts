@@ -44,3 +44,18 @@ t.test('without a quorum, only the first caller waits, and for a limited time', 
   await time.runUntilSettled(next, 100)
   t.equal(reads.length, 2)
 })
+
+t.test('callers that need a current copy share a read that begins after their calls', async (t) => {
+  const { time, reads, copy } = newCopy()
+  void copy.refresh(1000)
+  let resolved = 0
+  for (let caller = 0; caller < 100; caller += 1) void copy.catchUp().then(() => (resolved += 1))
+  await time.runFor(200)
+  t.equal(reads.length, 1, 'one read at a time')
+  reads[0]!.resolve(undefined as never)
+  await time.runFor(200)
+  t.same([reads.length, resolved], [2, 0])
+  reads[1]!.resolve(undefined as never)
+  await time.runFor(200)
+  t.same([reads.length, resolved], [2, 100])
+})
