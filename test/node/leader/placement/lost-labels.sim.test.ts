@@ -1,4 +1,4 @@
-/** A machine loses a label that its units need, and no other machine may run them. */
+/** Displaced containers, whose machines lack a label that they or their groups need. */
 import t from 'tap'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 import { startWithOneVoter } from '../../../sim/helpers/cluster-helpers.ts'
@@ -86,3 +86,15 @@ t.test(
     )
   },
 )
+
+t.test('a fenced unit does not return to a machine that its group must leave', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  await startUnit(cluster, 'db.service', unitFile('Group=shop\nFencing=stop'))
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service')
+  await cluster.runFor(2000)
+  const other = cluster.machines.find(({ engine }) => engine.running.length === 0)!
+  await setMetadata(cluster, other, { rack: 'a' })
+  await startUnit(cluster, 'web.service', unitFile('Group=shop\nMachineMetadata=rack=a'))
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'web.service')
+  t.same(machinesRunning(cluster, 'db.service'), [other.name])
+})
