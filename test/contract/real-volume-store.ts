@@ -63,7 +63,7 @@ await t.test('the pool has not grown for the data that it has refused', async (t
 )
 
 async function onBtrfs(name: string): Promise<string> {
-  const script = `truncate -s 300M "$1.img"; mkfs.btrfs -q "$1.img"; mkdir "$1" "$1.top"
+  const script = `truncate -s 300M "$1.img"; mkfs.btrfs -q -O ^no-holes "$1.img"; mkdir "$1" "$1.top"
     mount -o loop "$1.img" "$1.top"; mkdir "$1.top/below"; mount --bind "$1.top/below" "$1"`
   await sh(script, `/var/lib/docker/${name}`)
   return `/var/lib/docker/${name}`

@@ -11,10 +11,16 @@ export const mebibyte = 2 ** 20
 
 const sh = (text: string, ...args: string[]) => runScript({ what: text, text, args })
 
-/** On ext4, the pool is a file. The disk takes only the space that is written. The machine has one volume. */
+const makers = {
+  ext4: 'mkfs.ext4',
+  btrfs: 'mkfs.btrfs -O ^no-holes',
+  'btrfs with no-holes': 'mkfs.btrfs -O no-holes',
+}
+
+/** Only on `btrfs` is the pool no file. The disk takes only the space that is written. The machine has one volume. */
 export async function poolMachine(
   t: Test,
-  type: 'ext4' | 'btrfs',
+  type: keyof typeof makers,
   size: string,
   poolRoomBytes?: number,
 ) {
@@ -24,8 +30,8 @@ export async function poolMachine(
     stop.abort()
     await sh('umount -l "$1"; rmdir "$1"', disk)
   })
-  const mount = `truncate -s "$3" "$1.img"; "mkfs.$2" -q "$1.img"; mount -o loop "$1.img" "$1"; rm "$1.img"`
-  await sh(mount, disk, type, size)
+  const mount = `truncate -s "$3" "$1.img"; $2 -q "$1.img"; mount -o loop "$1.img" "$1"; rm "$1.img"`
+  await sh(mount, disk, makers[type], size)
   const connection = { info: async () => ({ DockerRootDir: disk }) } as unknown as DockerConnection
   const store = new SystemVolumeStore({ connection, poolRoomBytes, signal: stop.signal })
   const tree = newId()
@@ -38,6 +44,7 @@ export async function poolMachine(
   const pool = `${disk}/jangada/pool`
   return {
     store,
+    disk,
     tree,
     pool,
     inVolume: (script: string, id = tree) =>

@@ -395,7 +395,9 @@ async function prepare(
   ].flat()
   await runLocked(name, 'mkfs.ext4', ...ext4Options, partitionPath(name, dataPartition))
   const pool = partitionPath(name, poolPartition)
-  if (hasPool) await runLocked(name, 'mkfs.btrfs', '-q', '-f', '-L', poolLabel, pool)
+  // The node refuses a pool with `no-holes` (`platform/volumes/pool.ts`).
+  const btrfsOptions = ['-q', '-f', '-L', poolLabel, '-O', '^no-holes']
+  if (hasPool) await runLocked(name, 'mkfs.btrfs', ...btrfsOptions, pool)
 }
 
 /**

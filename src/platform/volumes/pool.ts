@@ -34,12 +34,16 @@ const refillEveryMs = 3_600_000
  *
  * Before btrfs refuses a large `fallocate`, it assigns all free space to data. So the balance replaces the 8 MiB that mkfs
  * gives to metadata with a chunk of full size.
+ *
+ * If the file is on btrfs itself, only `+C` makes writes use the space that it has reserved.
  */
 const mountScript = `cd "$1"; is_new=
 if [ ! -e pool.img ]; then
   rm -f pool.new
-  (umask 077; fallocate -l "$2" pool.new)
-  mkfs.btrfs -q -K -m single pool.new >/dev/null
+  (umask 077; : >pool.new)
+  chattr +C pool.new 2>/dev/null || true
+  fallocate -l "$2" pool.new
+  mkfs.btrfs -q -K -m single -O ^no-holes pool.new >/dev/null
   sync pool.new; mv pool.new pool.img; sync .; is_new=1
 fi
 mkdir -p pool
@@ -49,6 +53,9 @@ mountpoint -q pool || mount -t btrfs -o loop,noatime,nodiscard,flushoncommit "$1
 const growScript = `fallocate -l "$2" "$1/pool.img"; sync "$1/pool.img"
 losetup -c "$(findmnt -fno SOURCE "$1/pool")"
 btrfs filesystem resize max "$1/pool"`
+
+const featuresScript = `device=$(findmnt -vno SOURCE -T "$1" | tail -n 1)
+exec btrfs inspect-internal dump-super "$device"`
 
 export interface PoolOptions {
   /** A directory on btrfs for a pool that does not exist yet. */
@@ -81,6 +88,8 @@ export class Pool extends Area {
   #syncsAfterMs = 0
   /** The kernel's count of the bytes that are still in the page cache. */
   #counterFile: string | undefined
+  /** The pool exists, and may get data. */
+  #isChecked = false
 
   constructor(home: string, { poolDirectory, poolRoomBytes, signal }: PoolOptions) {
     super(path.join(home, 'pool'), true)
@@ -123,17 +132,23 @@ export class Pool extends Area {
     await syncFile(this.path).catch(() => {})
   }
 
+  /** Also rejects for an existing pool from which copies could be wrong. */
   create(): Promise<void> {
     return this.#turns.run('', async () => {
       await requireProgram('btrfs', 'btrfs-progs')
-      if ((await exists(this.#file)) || (await exists(this.path))) return
+      if (await exists(this.#file)) return
+      if (await exists(this.path)) {
+        if (!this.#isChecked) await requireSuitable(this.path)
+        this.#isChecked = true
+        return
+      }
       await makeDirectory(this.#home)
       if (this.#named !== undefined) {
-        await requireBtrfs(this.#named)
+        await requireSuitable(this.#named)
         const subvolume = path.join(this.#named, 'jangada-pool')
         if (!(await exists(subvolume))) await createSubvolume(subvolume)
         await symlink(subvolume, this.path)
-      } else if (await isBtrfs(this.#home)) await createSubvolume(this.path)
+      } else if (await isSuitable(this.#home)) await createSubvolume(this.path)
       else {
         const { freeBytes } = await spareSpaceOf(this.#home)
         requireSpace(fileBytesMin, freeBytes, this.#home)
@@ -215,6 +230,24 @@ async function requireBtrfs(directory: string): Promise<void> {
     hint: 'mount the file system of the pool: `jangada docs volume-pool`',
   })
 }
+
+/** With the feature `no-holes`, `btrfs send` can miss a new hole (findings/btrfs-send-misses-a-hole.sh). */
+async function requireSuitable(directory: string): Promise<void> {
+  await requireBtrfs(directory)
+  const what = `read the features of ${directory}`
+  const superblock = await runScript({ what, text: featuresScript, args: [directory] })
+  if (!/\bNO_HOLES\b/.test(superblock)) return
+  const message = `${directory} is on a btrfs with the feature no-holes, from which copies can be wrong`
+  throw new JangadaError('JGD_COMMAND_FAILED', message, {
+    hint: 'give the pool a file system made with `mkfs.btrfs -O ^no-holes`: `jangada docs volume-pool`',
+  })
+}
+
+const isSuitable = (directory: string): Promise<boolean> =>
+  requireSuitable(directory).then(
+    () => true,
+    () => false,
+  )
 
 export async function createSubvolume(directory: string): Promise<void> {
   const text = 'umask 077; btrfs subvolume create "$1"'

@@ -21,6 +21,7 @@ import {
 } from './pool.ts'
 import { Reserve, reserveOf } from './reserve.ts'
 import { failure, incomplete, requireProgram, runScript, streamScript } from './scripts.ts'
+import { zerosAsHoles } from './zeros.ts'
 import { ifMissing } from '../files/missing.ts'
 
 /** The warnings of tar that mean no loss: about sockets, times in the future, and header fields of other programs. */
@@ -324,7 +325,10 @@ export class SystemVolumeStore implements Port.VolumeStore {
     const version = Math.min(versionMax, await this.streamVersion())
     const format = version > 1 ? ['--proto', String(version)] : []
     const args = [...format, ...base, pathOf(pool, snapshot)]
-    yield* streamScript({ what: 'send a snapshot', text: 'exec btrfs -q send "$@"', args, signal })
+    const text = 'exec btrfs -q send "$@"'
+    const stream = streamScript({ what: 'send a snapshot', text, args, signal })
+    // A full stream leaves the holes out.
+    yield* version > 1 && parent !== undefined ? zerosAsHoles(stream) : stream
   }
 
   receive(snapshot: Port.SnapshotName, stream: Port.Bytes, signal: AbortSignal): Promise<void> {

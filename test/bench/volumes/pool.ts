@@ -81,7 +81,7 @@ async function createStorages(rack: Rack): Promise<{ host: string; storages: Sto
     await inPool('pool in a file', 1),
     await inPool('the same with a standby', 2),
     device,
-    { ...(await onDevice('btrfs', '-K -m single')), peer: device.name },
+    { ...(await onDevice('btrfs', '-K -m single -O ^no-holes')), peer: device.name },
   ]
   return { host, storages }
 }

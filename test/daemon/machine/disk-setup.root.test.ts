@@ -153,6 +153,8 @@ t.test('half of a large disk is a btrfs pool, also after an interrupted attempt'
   await machine.boot()
   t.equal(readFileSync(`${pool}/copy`, 'utf8'), 'data')
   t.match(run('df', '-BG', '--output=fstype,size', `${pool}/`), /btrfs +8G/)
+  const device = run('findmnt', '-fvno', 'SOURCE', '-T', `${pool}/`).trim()
+  t.notMatch(run('btrfs', 'inspect-internal', 'dump-super', device), 'NO_HOLES')
 })
 
 t.test('without a permission, an empty disk stays empty', async (t) => {

@@ -27,7 +27,7 @@ t.teardown(async () => {
 })
 await sh(
   `cd "$1"; mkdir ext4 btrfs; truncate -s 64M ext4.img; truncate -s 300M btrfs.img
-  mkfs.ext4 -q -b 4096 -O ^ea_inode ext4.img; mkfs.btrfs -q btrfs.img
+  mkfs.ext4 -q -b 4096 -O ^ea_inode ext4.img; mkfs.btrfs -q -O ^no-holes btrfs.img
   mount -o loop ext4.img ext4; mount -o loop btrfs.img btrfs`,
   home,
 )

@@ -19,13 +19,28 @@ await t.test('a discard and a truncated log reach the standby as holes', async (
   await standby.store.createTree(tree, { set: copiedSet, id: 'second' })
   t.equal(await standby.inVolume('cksum *', tree), await owner.inVolume('cksum *'))
 
-  const [major = 0, minor = 0] = (await owner.inVolume('uname -r')).split('.').map(Number)
-  const skip = major * 100 + minor < 617 && 'they need Linux 6.17'
-  t.ok(bytes < 10_000, `${bytes} bytes are sent`, { skip })
+  t.ok(bytes < 10_000, `${bytes} bytes are sent`)
   t.equal(
     await standby.inVolume('du -k *', tree),
     await owner.inVolume('du -k *'),
     'the holes stay',
-    { skip },
   )
+})
+
+await t.test('zeros take no space on the standby, and files keep their size', async (t) => {
+  const owner = await poolMachine(t, 'ext4', '2G')
+  const standby = await poolMachine(t, 'ext4', '2G')
+  await owner.inVolume('head -c 1M /dev/urandom | tee reserved >wiped; echo text >small')
+  await round(owner, standby, 'first')
+  await owner.inVolume(`fallocate -l 150M reserved
+  dd if=/dev/zero of=wiped bs=5000 seek=1 count=100 conv=notrunc
+  head -c 5000 /dev/zero >>small
+  head -c 3000001 /dev/zero >new; sync new; cp --reflink new clone`)
+  const bytes = await round(owner, standby, 'second', 'first')
+  const tree = newId()
+  await standby.store.createTree(tree, { set: copiedSet, id: 'second' })
+  const describe = 'cksum *; stat -c "%n %a %y" *'
+  t.equal(await standby.inVolume(describe, tree), await owner.inVolume(describe))
+  t.ok(bytes < 500_000, `${bytes} bytes are sent`)
+  t.ok(Number.parseInt(await standby.inVolume('du -sm', tree)) <= 3)
 })

@@ -17,7 +17,7 @@ for (const type of ['ext4', 'btrfs'] as const) {
     const owner = await poolMachine(t, 'btrfs', '2G')
     const standby = await poolMachine(t, type, '400M')
     await round(owner, standby, 'first')
-    await owner.inVolume('head -c 400M /dev/zero >large')
+    await owner.inVolume('head -c 400M /dev/urandom >large')
     const writes = t.resolves(standby.inVolume(database), 'no write fails')
     for (const id of ['second', 'third'])
       await t.rejects(round(owner, standby, id, 'first'), stopped)
@@ -38,7 +38,7 @@ await t.test('moves, imports and small rounds leave room too', async (t) => {
   await leave(22)
   await t.resolves(round(owner, target, 'first'))
   await t.rejects(target.store.reserve(true, 10 * mebibyte), noSpace)
-  await owner.inVolume('head -c 20M /dev/zero >large')
+  await owner.inVolume('head -c 20M /dev/urandom >large')
   for (const isPooled of [true, false]) {
     const archive = owner.store.readVolume('data', owner.tree, signal)
     const volume = { name: 'data', labels: {} }
