@@ -72,6 +72,10 @@ export const awaitsDependents = (operation: VolumeOperation, nowMs: number): boo
 export const holdsVolumes = (phase: Phase | 'deleted'): boolean =>
   ['preparing', 'stopping', 'copying', 'installing'].includes(phase)
 
+/** A planned move that can still fail without harm. A failover may take its room, so it must ask for that room again. */
+export const mayGiveWay = ({ kind, phase, outlastsLosses }: VolumeOperation): boolean =>
+  kind === 'move' && !outlastsLosses && holdsVolumes(phase) && phase !== 'installing'
+
 /** Whether the units of the volumes must not run in this phase. */
 export const locksVolumes = ({ kind, set }: VolumeOperation, phase: Phase): boolean =>
   holdsVolumes(phase) && phase !== 'preparing' && !(kind === 'export' && set !== undefined)

@@ -37,7 +37,7 @@ import {
   type VolumeUser,
 } from '../../core/volumes/bundles.ts'
 import { type Arrival, candidatesIn } from '../../core/what-if/candidates.ts'
-import { holdsVolumes, installsInPlace } from '../../core/volumes/next-step.ts'
+import { holdsVolumes, installsInPlace, mayGiveWay } from '../../core/volumes/next-step.ts'
 import { readyCopies } from '../../core/volumes/standbys.ts'
 import { failureDomain } from '../../core/voters/domain.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -134,7 +134,7 @@ export class VolumeModel {
   readonly #byName: ReadonlyMap<string, readonly Stored<VolumeRecord>[]>
   readonly #setByVolume: ReadonlyMap<string, VolumeSet>
   readonly #installations: readonly VolumeOperation[]
-  /** The operations that were decided with this model, and so are not in its records. */
+  /** The operations that have begun or were confirmed with this model, which its records do not show. */
   readonly begun: VolumeOperation[] = []
   readonly machines: Omit<Situation, 'bundle' | 'records' | 'sets'>
 
@@ -185,10 +185,14 @@ export class VolumeModel {
     return { ...this.machines, bundle, records, sets: [...sets], elsewhere, installation }
   }
 
-  /** Includes the operations that have just ended, because their units may not be placed yet. */
-  get arrivals(): Arrival[] {
+  /**
+   * Includes the operations that have just ended, because their units may not be placed yet. `firm` leaves out the moves
+   * that may give way.
+   */
+  arrivals(which: 'all' | 'firm'): Arrival[] {
     const all = [...this.records.operations.map(({ value }) => value), ...this.begun]
-    return all.flatMap(({ phase, to, sinceMs, volumes: [volume = ''] }) => {
+    const counted = which === 'all' ? all : all.filter((each) => !mayGiveWay(each))
+    return counted.flatMap(({ phase, to, sinceMs, volumes: [volume = ''] }) => {
       const isThere = this.recordsOf([volume])[0]?.value.machine === to
       const isArriving =
         holdsVolumes(phase) || (isThere && Math.abs(this.machines.nowMs - sinceMs) < placedWithinMs)
@@ -277,8 +281,9 @@ export async function decideOperation(
   const { clock, entropy } = context
   const situation = situationFor(request, model.situationOf(request.volume))
   const slices = new TimeSlices(clock)
+  const which = request.kind === 'failover' ? 'firm' : 'all'
   const candidates = changesMachine(request, situation)
-    ? await slices.runToEnd(candidatesOf(situation, await readSnapshot(), model.arrivals))
+    ? await slices.runToEnd(candidatesOf(situation, await readSnapshot(), model.arrivals(which)))
     : []
   const id = toHex(entropy.bytes(8))
   const nowMs = clock.wallMs()

@@ -38,9 +38,11 @@ import {
   isCommitted,
   isInBackoff,
   losesData,
+  mayGiveWay,
   nextStep,
   type OperationFacts,
   provenAfterMs,
+  type Step,
 } from '../../../core/volumes/next-step.ts'
 import {
   chooseStandbys,
@@ -147,7 +149,7 @@ export class VolumeController {
       model.records.operations.map(({ value }) => holdsVolumes(value.phase) && value.interrupts),
     )
     for (const operation of model.records.operations)
-      if (!interrupted.has(operation.value.id)) await this.#advance(operation, model)
+      if (!interrupted.has(operation.value.id)) await this.#advance(operation, model, readSnapshot)
     await this.#beginAutomatic(model, readSnapshot)
     await this.#recordLabelRules(model)
     for (const set of model.records.sets) {
@@ -205,13 +207,40 @@ export class VolumeController {
     return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs(), reboot })
   }
 
-  async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {
+  async #advance(
+    stored: Stored<VolumeOperation>,
+    model: VolumeModel,
+    readSnapshot: () => Promise<Snapshot>,
+  ): Promise<void> {
     if (await this.#hasStopEnded(stored.value, model))
       return this.#commit(healthyWrites(this.#context, model, stored))
     const facts = await this.#factsOf(stored, model)
-    const step = nextStep(stored.value, facts)
-    if (step !== undefined)
-      await this.#commit(stepWrites(this.#context, model, stored, step, facts))
+    const next = nextStep(stored.value, facts)
+    if (next === undefined) return
+    const step = await this.#confirmed(next, stored.value, model, readSnapshot)
+    await this.#commit(stepWrites(this.#context, model, stored, step, facts))
+  }
+
+  /** A move stops its units, and hands its data over, only if the units could still run on its target. */
+  async #confirmed(
+    step: Step,
+    operation: VolumeOperation,
+    model: VolumeModel,
+    readSnapshot: () => Promise<Snapshot>,
+  ): Promise<Step> {
+    if (!mayGiveWay(operation) || (step.phase !== 'stopping' && step.phase !== 'installing'))
+      return step
+    const [volume = ''] = operation.volumes
+    const candidates = await this.#slices.runToEnd(
+      candidatesOf(model.situationOf(volume), await readSnapshot(), model.arrivals('firm')),
+    )
+    const refusal = candidates.find(({ machine }) => machine === operation.to)?.refusal
+    if (refusal === undefined) {
+      model.begun.push({ ...operation, phase: step.phase })
+      return step
+    }
+    const message = `on ${model.machines.machine(operation.to)?.name}, ${refusal}`
+    return { phase: 'failed', error: { code: 'JGD_VOLUME_TIED', message: cutText(message, 1000) } }
   }
 
   async #hasStopEnded(operation: VolumeOperation, model: VolumeModel): Promise<boolean> {
