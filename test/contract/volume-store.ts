@@ -190,6 +190,8 @@ async function changesOwner(t: Test, subject: VolumeStoreSubject): Promise<void>
   await a.setTreeAside(set, 'forgotten')
   t.same(await read(a, name), ['epoch 4'], 'the old tree takes no volume of the new one along')
   t.same(await snapshotsOf(c, set), ['4-1-0'])
+  for (const found of [await a.locate(tree), await c.locate({ set, id: '4-1-0' })])
+    t.same(found.volumes.toSorted(), ['ballast', name].toSorted())
 }
 
 export async function volumeStoreContract(t: Test, subject: VolumeStoreSubject): Promise<void> {

@@ -25,7 +25,7 @@ import { recordBytesMax } from '../../core/records/worker-access.ts'
 import { type Cleanup, cleanupOf, plainAsideOf } from '../../core/volumes/cleanup.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
-import type { Bytes, StoredData } from '../../ports/engine/volume-store.ts'
+import type { AsideData, Bytes, StoredData } from '../../ports/engine/volume-store.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { decideAndCommit, readRecord, unchanged } from '../cluster-state/record-access.ts'
@@ -81,6 +81,8 @@ export class VolumeAgent {
   /** By set. An entry stays until its loop has ended. */
   readonly #standbys = new Map<string, Standby>()
   readonly #released = new Set<string>()
+  /** The old data that the last clean-up had no room to set aside. It is reported where it is. */
+  #stranded: readonly AsideData[] = []
   #reported: VolumeStoreReport | undefined
   /** How often this process has sent last rounds, and that count at its latest withdrawal. Undefined before the first. */
   #sentCount = 0
@@ -403,12 +405,14 @@ export class VolumeAgent {
         return { set, ...(snapshot && { snapshot }), ...(error && { error }) }
       }),
       steps: steps.slice(0, volumeOperationsMax),
-      aside: aside.slice(0, reportItemsMax).map(({ path, sinceMs, cause, volumes }) => ({
-        path,
-        sinceMs,
-        cause,
-        volumes: volumes.slice(0, volumesTogetherMax),
-      })),
+      aside: [...this.#stranded, ...aside]
+        .slice(0, reportItemsMax)
+        .map(({ path, sinceMs, cause, volumes }) => ({
+          path,
+          sinceMs,
+          cause,
+          volumes: volumes.slice(0, volumesTogetherMax),
+        })),
     }
   }
 
@@ -417,6 +421,14 @@ export class VolumeAgent {
     const { core, data, machineId, plans } = this.#context
     const changesEngine = ({ kind }: Cleanup): boolean =>
       kind === 'release' || kind === 'setTreeAside'
+    const stranded: AsideData[] = []
+    const carryOut = (cleanup: Cleanup): Promise<void> =>
+      this.#carryOut(cleanup).catch(async (error: unknown) => {
+        if (!('cause' in cleanup) || !isJangadaError(error, 'JGD_VOLUME_NO_SPACE')) throw error
+        const { id, cause } = cleanup
+        const found = await data.locate(cleanup.kind === 'setTreeAside' ? id : cleanup)
+        if (found.volumes.length > 0) stranded.push({ ...found, id, cause })
+      })
     const deletions = await this.#engine.run('', async () => {
       const stored = await data.list()
       let all = this.#cleanupOf(stored, [])
@@ -430,13 +442,14 @@ export class VolumeAgent {
         )
       }
       for (const each of all.filter(changesEngine))
-        await this.#attempt('release', () => this.#carryOut(each))
+        await this.#attempt('release', () => carryOut(each))
       const unreleased = all.flatMap(({ kind, id }) =>
         kind === 'release' && !this.#released.has(id) ? id : [],
       )
       return all.filter((each) => !changesEngine(each) && !unreleased.includes(each.id))
     })
-    for (const each of deletions) await this.#attempt('delete', () => this.#carryOut(each))
+    for (const each of deletions) await this.#attempt('delete', () => carryOut(each))
+    this.#stranded = stranded
     for (const id of this.#released)
       if (plans.operations.get(id) === undefined) this.#released.delete(id)
   }

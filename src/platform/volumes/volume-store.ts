@@ -246,7 +246,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
     return coded('set the volumes aside', async () => {
       const pool = await this.#openPool()
       const data = pool.at('trees', id, 'data')
-      if (!(await exists(data))) return
+      // An operator may have deleted the data, to make room.
+      if (!(await exists(data))) return pool.discard(pool.at('trees', id))
       const names: string[] = []
       for (const name of await directoriesIn(data)) {
         const found = await this.#engine.find(name).catch((error: unknown) => {
@@ -259,6 +260,11 @@ export class SystemVolumeStore implements Port.VolumeStore {
       if (cause !== 'operation') await writeFile(pool.at('trees', id, cause), '', { flush: true })
       await move(pool.at('trees', id), pool.at('aside', id))
     })
+  }
+
+  async locate(what: string | Port.SnapshotName) {
+    const pool = await this.#openPool()
+    return readData(typeof what === 'string' ? pool.at('trees', what, 'data') : pathOf(pool, what))
   }
 
   deleteTree(id: string): Promise<void> {
@@ -463,15 +469,13 @@ async function coded(what: string, action: () => Promise<void>): Promise<void> {
 }
 
 async function readAside(area: Area, id: string): Promise<Port.AsideData> {
-  const data = area.at('aside', id, 'data')
   const entries = await readdir(area.at('aside', id))
-  // Nothing changes the directory after its creation or its rename.
-  const { ctimeMs } = await stat(area.at('aside', id))
-  return {
-    id,
-    path: data,
-    volumes: await directoriesIn(data),
-    sinceMs: Math.floor(ctimeMs),
-    cause: asideCauses.find((each) => entries.includes(each)) ?? 'operation',
-  }
+  const cause = asideCauses.find((each) => entries.includes(each)) ?? 'operation'
+  return { id, cause, ...(await readData(area.at('aside', id, 'data'))) }
+}
+
+async function readData(data: string): ReturnType<Port.VolumeStore['locate']> {
+  // Nothing changes the parent directory after its creation or its rename.
+  const { ctimeMs } = await stat(path.dirname(data))
+  return { path: data, volumes: await directoriesIn(data), sinceMs: Math.floor(ctimeMs) }
 }

@@ -54,6 +54,8 @@ export interface VolumeStore {
   release(volumes: readonly string[], id: string): Promise<void>
   /** Sets a tree of the pool aside under its id, and removes the engine's volumes that point into it. */
   setTreeAside(tree: string, cause: AsideCause): Promise<void>
+  /** Describes a tree of the pool, or a snapshot, where it is. Needs no space. */
+  locate(what: string | SnapshotName): Promise<Omit<AsideData, 'id' | 'cause'>>
   /** For a tree that was never installed, and for the marker of a plain one. */
   deleteTree(tree: string): Promise<void>
   deleteAside(id: string): Promise<void>

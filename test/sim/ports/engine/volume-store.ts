@@ -42,6 +42,7 @@ export function noVolumeStore(): VolumeStore {
     install: refuse,
     release: refuse,
     setTreeAside: refuse,
+    locate: refuse,
     deleteTree: refuse,
     deleteAside: refuse,
     takeSnapshot: refuse,
@@ -73,6 +74,8 @@ export class VolumeTools {
   /** True while the trees in the pool have a subvolume, which snapshots leave out. */
   hasNestedSubvolume = false
   streamVersion = 2
+  /** The volumes that somebody has created with driver options. */
+  readonly withOptions = new Set<string>()
   /** `receive` rejects with this for a stream that has a parent, until a full one has arrived. */
   changesError: JangadaError | undefined
   /** The longest time that one step takes, such as sending one chunk. */
@@ -162,6 +165,8 @@ export class SimulatedVolumeStore implements VolumeStore {
 
   async describe(volume: string, measures: boolean): Promise<VolumeDescription | undefined> {
     await this.#wait(2, measures ? this.#tools.measureMs : 0)
+    if (this.#tools.withOptions.has(volume))
+      throw new JangadaError('JGD_VOLUME_TIED', `volume ${volume} has the option type`)
     const containers = this.#engine.usersOf(volume)
     const directory = this.#disk.volumes.get(volume)?.directory
     if (directory === undefined) return undefined
@@ -231,9 +236,18 @@ export class SimulatedVolumeStore implements VolumeStore {
     await this.release(own, id)
     await this.#step('set tree aside')
     this.#requireWritable()
+    if (cause !== 'operation') this.#requireSpace(0)
     for (const [name, directory] of this.#disk.trees.get(id)?.directories ?? [])
       this.#setAside(id, name, directory, cause)
     this.#disk.trees.delete(id)
+  }
+
+  async locate(what: string | SnapshotName): ReturnType<VolumeStore['locate']> {
+    await this.#wait(2)
+    const isTree = typeof what === 'string'
+    const { directories } = isTree ? this.#tree(what) : this.#snapshot(what)
+    const path = `/var/lib/jangada/volumes/${isTree ? `trees/${what}` : `snapshots/${keyOf(what)}`}`
+    return { path, volumes: [...directories.keys()].toSorted(), sinceMs: 0 }
   }
 
   async deleteTree(id: string): Promise<void> {
