@@ -222,5 +222,8 @@ export interface IpamRange {
 /** Docker Compose's label for what belongs to a project. */
 export const projectLabel = 'com.docker.compose.project'
 
+/** A container's label for each volume that its project declares as `external`, and so takes as it is. */
+export const externalVolumeLabel = (volume: string): string => `compose.external-volume.${volume}`
+
 /** The labels that volumes get when they are created, by the volume's name. */
 export type VolumeLabels = Readonly<Record<string, Readonly<Record<string, string>>>>

@@ -8,7 +8,7 @@ import { resolvePath, resolveWithHome, relativePath } from '../../base/text/path
 import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
 import { fromUtf8, toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
-import { projectLabel } from '../../base/units/container-spec.ts'
+import { externalVolumeLabel, projectLabel } from '../../base/units/container-spec.ts'
 import { type LocalComputer, nullDevice } from '../../base/units/projects.ts'
 import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
@@ -251,6 +251,7 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
   if (isExternal && !context.options.existingVolumes.has(name)) {
     declared.warn(`the cluster does not know the volume ${name}, so it starts empty`)
   }
+  if (isExternal) addFlag(context, field, 'label', `${externalVolumeLabel(name)}=true`)
   const isPlain = driver === 'local' && !driverOptions.isSet
   // By this label, the agent notices if the project later asks for a plain volume of this name.
   const ownLabels = isPlain || isExternal ? [] : [`${projectLabel}=${context.project.name}`]

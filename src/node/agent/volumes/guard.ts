@@ -10,6 +10,7 @@
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import {
   type ContainerSpec,
+  externalVolumeLabel,
   type HostConfig,
   projectLabel,
 } from '../../../base/units/container-spec.ts'
@@ -92,7 +93,8 @@ export class VolumeGuard {
    * Called before a container is created, and before the container that it replaces is stopped. Rejects with
    * `StartNotAllowed` while one of the volumes or host paths is gone, or has other options than `spec` asks for.
    */
-  async requireVolumes(spec: ContainerUnitSpec, { HostConfig = {} }: ContainerSpec): Promise<void> {
+  async requireVolumes(spec: ContainerUnitSpec, container: ContainerSpec): Promise<void> {
+    const { HostConfig = {} } = container
     const { containers, facts, machineId: machine, onEvent } = this.#options
     const unit = spec.name
     if (facts.durable) await this.#requirePaths(spec, HostConfig)
@@ -101,7 +103,7 @@ export class VolumeGuard {
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
     }
     await this.#requirePool(spec)
-    await this.#requirePlain(spec, HostConfig)
+    await this.#requirePlain(spec, container)
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
     for (const { Source: name, VolumeOptions: wanted } of HostConfig.Mounts ?? []) {
       if (name === undefined || wanted === undefined) continue
@@ -124,11 +126,13 @@ export class VolumeGuard {
   }
 
   /** A unit may mount a volume with a driver or options by its name alone, unless its own project has removed them from the file. */
-  async #requirePlain({ project }: ContainerUnitSpec, config: HostConfig): Promise<void> {
+  async #requirePlain({ project }: ContainerUnitSpec, container: ContainerSpec): Promise<void> {
+    const { HostConfig: config = {}, Labels = {} } = container
     const { containers, facts } = this.#options
     if (project === undefined) return
     const withDriver = driverVolumesOf(config)
     for (const name of localVolumesOf(config).filter((each) => !withDriver.includes(each))) {
+      if (Object.hasOwn(Labels, externalVolumeLabel(name))) continue
       const { customSetting, labels } = await containers.volume(name)
       if (customSetting !== undefined && labels?.[projectLabel] === project)
         throw new StartNotAllowed(otherVolumeOptionsMessage(name, facts.name), 'unusable-volume')

@@ -4,6 +4,7 @@
  */
 import t from 'tap'
 import { volumes } from '../../../../src/core/records/keyspace.ts'
+import { composeWeb } from '../../../core/compose/helpers.ts'
 import { AgentFixture, ownId } from '../fixture.ts'
 
 const unit = 'db.service'
@@ -123,3 +124,21 @@ t.test('a volume that was copied to another disk is found', async (t) => {
   }
   t.equal(await alarmCount(fixture), 0)
 })
+
+for (const [keys, state] of [
+  ['name: share', /other driver options/],
+  ['name: share, external: true', undefined],
+] as const)
+  t.test(`a project's volume with driver options is now declared with "${keys}"`, async (t) => {
+    const fixture = new AgentFixture()
+    const labels = { 'com.docker.compose.project': 'shop' }
+    fixture.engine.volume = async () => ({ exists: true, customSetting: 'the option type', labels })
+    const service = 'command: sleep 100000, network_mode: none, volumes: ["files:/f"]'
+    const file = composeWeb(service, {}, `volumes: {files: {${keys}}}`).unitFile()
+    const web = 'shop-web@1.service'
+    fixture.place(web, file.replace('nginx', 'busybox:jangada').split('\n'))
+    fixture.agent.start()
+    await fixture.time.runFor(20_000)
+    t.equal(fixture.engine.running.length, state === undefined ? 1 : 0)
+    if (state !== undefined) t.match(fixture.state(web)?.message, state)
+  })
