@@ -57,3 +57,6 @@ export interface ImageFacts {
   /** Some container uses the image, running or not, even if Jangada did not create that container. */
   readonly isInUse: boolean
 }
+
+/** A record has at most this many of `ContainerFacts.anonymousVolumePaths`. */
+export const anonymousVolumePathsMax = 16

@@ -3,6 +3,8 @@ import { dayOf } from '../../base/text/text.ts'
 import type { BackupSettings } from '../records/schemas/backup.ts'
 
 const dayMs = 86_400_000
+/** A deletion may be a mistake that nobody notices for weeks. */
+const deletedDaysMin = 30
 
 interface Backup {
   /** Orders the backups of one cluster, whatever its clocks have said. */
@@ -22,11 +24,15 @@ export interface Retention<T> {
 
 /**
  * `all`: the backups of one cluster. Partial backups never take the place of others. They stay, by the same rules, until a
- * whole one is newer. The newest backup of each sort always stays, and so does the newest one with each of the contents.
+ * whole one is newer. The newest backup of each sort always stays.
+ *
+ * The newest one with each of the contents stays too: without a limit if they are among `existing`, and otherwise for the
+ * time that `keep` covers. A wrong clock cannot end that time while the rules keep an older backup.
  */
 export function retentionOf<T extends Backup>(
   all: readonly T[],
   keep: BackupSettings['keep'],
+  existing: ReadonlySet<string>,
 ): Retention<T> {
   const newestFirst = all.toSorted((a, b) => b.revision - a.revision)
   const whole = newestFirst.filter(({ isPartial }) => !isPartial)
@@ -45,14 +51,19 @@ export function retentionOf<T extends Backup>(
         .flatMap(([newest]) => newest ?? []),
     )
   const kept = new Set([...keptOf(whole), ...keptOf(partial)])
+  const days = Math.max(deletedDaysMin, keep.daily, 7 * keep.weekly, 31 * keep.monthly)
+  const expiredBeforeMs = (newestFirst[0]?.startedMs ?? 0) - days * dayMs
+  const oldestRevision = Math.min(...[...kept].map(({ revision }) => revision))
   const lastWith = new Map<T, readonly string[]>()
   const seen = new Set<string>()
   for (const backup of newestFirst) {
     const unseen = backup.contents.filter((each) => !seen.has(each))
     for (const each of unseen) seen.add(each)
-    if (unseen.length === 0 || kept.has(backup)) continue
+    const isExpired = backup.startedMs < expiredBeforeMs && backup.revision < oldestRevision
+    const needed = isExpired ? unseen.filter((each) => existing.has(each)) : unseen
+    if (needed.length === 0 || kept.has(backup)) continue
     kept.add(backup)
-    lastWith.set(backup, unseen)
+    lastWith.set(backup, needed)
   }
   return { kept, lastWith }
 }

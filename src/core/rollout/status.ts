@@ -1,5 +1,7 @@
 /** Judges how far a service is. The command line, the dashboard and the alerts show this status, and judge nothing. */
 import { cutText } from '../../base/text/text.ts'
+import { anonymousVolumePathsMax } from '../../base/units/engine-facts.ts'
+import { hasRunningContainer } from '../../base/units/run.ts'
 import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import { mayRun } from './condition.ts'
@@ -76,6 +78,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
   const completed = replicas.where(countsAsCompleted).length
   const restarted = replicas.lowest(latestRestartFirst)
   const lastRestart = restarted && { unit: restarted.unit.name, atMs: restarted.restartedMs ?? 0 }
+  const anonymousVolumePaths = anonymousVolumePathsOf(input)
   return withDetails(input, replicas, {
     v: 1,
     service: name,
@@ -94,7 +97,24 @@ export function statusOf(input: StatusInput): ServiceStatus {
     ...(finished !== undefined && { finished }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),
+    ...(anonymousVolumePaths.length > 0 && { anonymousVolumePaths }),
   })
+}
+
+/** Units with the same paths form one group. No path has a NUL. */
+function joinedPathsOf({ copies }: UnitSituation): string | undefined {
+  const paths = copies.flatMap(({ state }) => state?.anonymousVolumePaths ?? [])
+  return paths.length === 0 ? undefined : paths.join('\0')
+}
+
+const runsContainer = ({ copies }: UnitSituation): boolean =>
+  copies.some(({ state }) => state !== undefined && hasRunningContainer(state))
+
+function anonymousVolumePathsOf({ service, units }: StatusInput): string[] {
+  const seen = [...units.groupedBy(joinedPathsOf).keys()].flatMap((each) => each.split('\0'))
+  const earlier = service.status?.anonymousVolumePaths ?? []
+  const kept = earlier.length > 0 && units.where(runsContainer).length === 0 ? earlier : []
+  return [...new Set([...seen, ...kept])].toSorted().slice(0, anonymousVolumePathsMax)
 }
 
 /** Adds the deadline, and the facts that `core/alerts/first-cause.ts` follows. */

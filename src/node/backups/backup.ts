@@ -6,10 +6,11 @@ import { utcText } from '../../base/units/schedules.ts'
 import { describeBackup } from '../../core/backups/choice.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import { type BackupSettings, savedVolumesMax } from '../../core/records/schemas/backup.ts'
-import { stoppingUnitsOf } from '../../core/volumes/bundles.ts'
+import type { VolumeOperation } from '../../core/records/schemas/volume.ts'
+import { type Bundle, stoppingUnitsOf } from '../../core/volumes/bundles.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import { readRecord } from '../cluster-state/record-access.ts'
-import { awaitOperation } from '../volumes/client.ts'
+import { awaitOperation, readOperation } from '../volumes/client.ts'
 import { findBackup } from './choice.ts'
 import { readCoverage } from './coverage.ts'
 import {
@@ -35,6 +36,9 @@ import {
 import { removeOldBackups } from './retention.ts'
 import { targetKeyOf, verifiesTarget } from './tasks.ts'
 import { endsAttempt, forEachBundle, requireNoErrors, type Work } from './work.ts'
+
+/** After a node has restarted, the second export may begin before the machine counts as lost, and fail too. */
+const exportAttemptsMax = 3
 
 /** If a volume or a blob cannot be read, it stores all others as a partial backup, and then rejects. */
 export async function backUp(work: Work): Promise<void> {
@@ -87,7 +91,7 @@ async function writeParts(work: Work, settings: BackupSettings) {
   const { revision } = await store.range({ key: keyspace.systemPrefix }, 'linearizable')
   const records = await readCluster(work)
   const { last, lastRevision } = await readLastBackup(work)
-  const { volumes, leftOut } = await readCoverage(work, settings, last?.manifest.leftOut)
+  const { volumes, leftOut } = await readCoverage(work, settings)
   notes.push(...omissionLines(leftOut))
   const needs = await needsOfProjects(records, clock)
   const manifest: Manifest = {
@@ -145,26 +149,73 @@ async function writeBlobs(
   return errors
 }
 
-function writeVolumes(work: Work, manifest: Manifest, volumes: readonly string[]) {
+/** Resolves with the errors, by volume. */
+async function writeVolumes(work: Work, manifest: Manifest, volumes: readonly string[]) {
+  const errors = new Map<string, JangadaError>()
+  let pending = volumes
+  for (let attempt = 0; attempt < exportAttemptsMax && pending.length > 0; attempt += 1) {
+    const repeated: string[] = []
+    const failed = await forEachBundle(
+      work,
+      pending,
+      (volume, exported) => ({ kind: 'export', volume, exported }),
+      (operation, chosen, bundle) =>
+        writeBundle(work, manifest, operation, chosen, bundle).catch(async (error: unknown) => {
+          repeated.push(...(await volumesToRepeat(work, manifest, operation, chosen, error)))
+          throw error
+        }),
+    )
+    for (const name of pending) errors.delete(name)
+    for (const [name, error] of failed) errors.set(name, error)
+    pending = repeated
+  }
+  for (const { name } of manifest.leftOut) errors.delete(name)
+  return errors
+}
+
+async function writeBundle(
+  work: Work,
+  manifest: Manifest,
+  { id }: VolumeOperation,
+  chosen: readonly string[],
+  bundle: Bundle,
+): Promise<void> {
   const { backups, volumeClient, notes, signal } = work
-  return forEachBundle(
-    work,
-    volumes,
-    (volume, exported) => ({ kind: 'export', volume, exported }),
-    async ({ id }, chosen, bundle) => {
-      const ready = await awaitOperation(work, id, signal)
-      const { stoppedMs, resumedMs = 0 } = ready
-      if (stoppedMs !== undefined && stoppingUnitsOf(bundle).length > 0) {
-        const seconds = ((resumedMs - stoppedMs) / 1000).toFixed(1)
-        notes.push(`The units of ${listNames(chosen)} were stopped for ${seconds} s`)
-      }
-      // The volumes of a bundle belong together, so the manifest gets all of them or none.
-      const draft = { ...manifest, parts: {} }
-      for (const name of chosen)
-        await backups.writePart(draft, `${name}.tar`, volumeClient.read(ready, name, signal))
-      Object.assign(manifest.parts, draft.parts)
-    },
-  )
+  const ready = await awaitOperation(work, id, signal)
+  const { stoppedMs, resumedMs = 0 } = ready
+  if (stoppedMs !== undefined && stoppingUnitsOf(bundle).length > 0) {
+    const seconds = ((resumedMs - stoppedMs) / 1000).toFixed(1)
+    notes.push(`The units of ${listNames(chosen)} were stopped for ${seconds} s`)
+  }
+  // The volumes of a bundle belong together, so the manifest gets all of them or none.
+  const draft = { ...manifest, parts: {} }
+  for (const name of chosen)
+    await backups.writePart(draft, `${name}.tar`, volumeClient.read(ready, name, signal))
+  Object.assign(manifest.parts, draft.parts)
+}
+
+/**
+ * The volumes of a failed export that another one may get. Only its machine knows that a volume which a unit mounts by its
+ * name alone has a driver or options. The manifest then leaves that volume out.
+ */
+async function volumesToRepeat(
+  { store, volumeClient, notes }: Work,
+  { leftOut }: Manifest,
+  { id, from }: VolumeOperation,
+  chosen: readonly string[],
+  error: unknown,
+): Promise<readonly string[]> {
+  if (isJangadaError(error, 'JGD_VOLUME_INTERRUPTED'))
+    return (await readOperation(store, id)).value.isCancelled === true ? [] : chosen
+  const isTied = (cause: unknown): boolean => isJangadaError(cause, 'JGD_VOLUME_TIED')
+  if (!isTied(error)) return []
+  const tied: string[] = []
+  for (const name of chosen)
+    if (await volumeClient.measure(from, name).then(() => false, isTied)) tied.push(name)
+  const omissions = tied.map((name) => ({ name, reason: 'driver' as const }))
+  leftOut.push(...omissions)
+  notes.push(...omissionLines(omissions))
+  return tied.length === 0 ? [] : chosen.filter((name) => !tied.includes(name))
 }
 
 /** A restore passes over a backup that is gone or has lost a part. An intact older one must not hide that loss. */

@@ -1,5 +1,5 @@
 /** Reads what a backup would have now, and what it would leave out. `backup add` and each backup use the same answer. */
-import type { Omission, OtherData } from '../../base/backups/omissions.ts'
+import type { OtherData } from '../../base/backups/omissions.ts'
 import { proxyService } from '../../base/network/proxy.ts'
 import { isHostPathsVolume } from '../../base/units/resources.ts'
 import { serviceOf } from '../../base/units/services.ts'
@@ -14,19 +14,17 @@ import { isOrphaned } from '../../core/volumes/begin.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import type { StoreContext } from '../cluster-state/record-access.ts'
+import { readLocalRecord, type StoreContext } from '../cluster-state/record-access.ts'
 import { type UnitFile, unitFileOf } from '../cluster-state/unit-files.ts'
 import { readVolumeModel } from '../volumes/operations.ts'
 import { fileOfSchedule } from './records.ts'
 
-/** `earlier`: what the last backup has left out. It stands in for the services of which no container runs now. */
 export async function readCoverage(
   context: Pick<StoreContext, 'store' | 'clock'>,
   settings: BackupSettings,
-  earlier: readonly Omission[] = [],
 ): Promise<Coverage> {
   const { cluster, model } = await readVolumeModel(context)
-  const users = await readDataUsers(context, cluster, earlier)
+  const users = await readDataUsers(context, cluster)
   const recorded = model.records.volumes.map(({ value }) => ({
     name: value.name,
     isOrphaned: isOrphaned(value, model.situationOf(value.name)),
@@ -38,7 +36,6 @@ export async function readCoverage(
 export async function readDataUsers(
   context: Pick<StoreContext, 'store' | 'clock'>,
   cluster: ClusterRecords,
-  earlier: readonly Omission[] = [],
 ): Promise<DataUser[]> {
   const slices = new TimeSlices(context.clock)
   const users: DataUser[] = []
@@ -61,11 +58,13 @@ export async function readDataUsers(
     if (anonymousVolumePaths) users.push({ service, otherData: [], anonymousVolumePaths })
   }
   const unitsByService = Map.groupBy(cluster.units.values(), ({ name }) => serviceOf(name))
-  for (const { name, reason } of earlier) {
-    const [, service = '', path = ''] = /^(.*?):(\/.*)$/s.exec(name) ?? []
-    if (reason !== 'anonymous' || !unseen.has(service)) continue
-    if (!unitsByService.get(service)?.every((unit) => coversPath(unit, path)))
-      users.push({ service, otherData: [], anonymousVolumePaths: [path] })
+  for (const service of unseen) {
+    const status = await readLocalRecord(context.store, keyspace.serviceStatuses, service)
+    const anonymousVolumePaths = (status?.value.anonymousVolumePaths ?? []).filter(
+      (path) => !unitsByService.get(service)?.every((unit) => coversPath(unit, path)),
+    )
+    if (anonymousVolumePaths.length > 0)
+      users.push({ service, otherData: [], anonymousVolumePaths })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   // Each run is a new unit, so a schedule keeps nothing in anonymous volumes.

@@ -114,7 +114,7 @@ export function volumesIn({ manifest, lost }: Pick<Inspected, 'manifest' | 'lost
 }
 
 /** The volumes and other files that the backup was to have, but has not. */
-export const lackedBy = ({ manifest, lost }: Inspected): string[] =>
+export const lackedBy = ({ manifest, lost }: Pick<Inspected, 'manifest' | 'lost'>): string[] =>
   [...manifest.missing, ...lost].map(volumeOfFile)
 
 /** Like `lackedBy`, with the volumes of removed machines. Undefined if the backup has no such project. */

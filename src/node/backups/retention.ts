@@ -48,7 +48,9 @@ async function removeUnused(
     const backup = await backups.inspect(each, listed)
     all.push({ ...backup, isPartial: lackedBy(backup).length > 0, contents: contentsOf(backup) })
   }
-  const { kept, lastWith } = retentionOf(all, target.settings.keep)
+  const [newest] = all
+  const existing = new Set(newest === undefined ? [] : existingAt(newest))
+  const { kept, lastWith } = retentionOf(all, target.settings.keep, existing)
   for (const [{ id }, contents] of lastWith)
     notes.push(`Backup ${id} stays, because it is the last one with ${listNames(contents)}`)
   const used = [...kept].flatMap(({ manifest }) => Object.values(manifest.parts))
@@ -68,8 +70,18 @@ function contentsOf(backup: Inspected): string[] {
   const projects = backup.manifest.projects
     .map(({ name }) => name)
     .filter((name) => lackedByProject(backup, name)?.length === 0)
-  return [
-    ...volumesIn(backup).map((name) => `volume ${name}`),
-    ...projects.map((name) => `project ${name}`),
-  ]
+  return describeContents(volumesIn(backup), projects)
 }
+
+/** What the cluster had at the time of the backup, whether or not the backup has it. */
+function existingAt({ manifest }: Inspected): string[] {
+  const intact = { manifest, lost: [] }
+  const leftOut = manifest.leftOut.map(({ name }) => name)
+  const projects = manifest.projects.map(({ name }) => name)
+  return describeContents([...volumesIn(intact), ...lackedBy(intact), ...leftOut], projects)
+}
+
+const describeContents = (volumes: readonly string[], projects: readonly string[]): string[] => [
+  ...volumes.map((name) => `volume ${name}`),
+  ...projects.map((name) => `project ${name}`),
+]

@@ -24,7 +24,7 @@ export interface Work extends EnrolContext {
   readonly task: BackupTask
   readonly backups: Backups
   readonly blobs: Pick<Blobs, 'read' | 'receive' | 'replicate' | 'exists'>
-  readonly volumeClient: Pick<VolumeClient, 'read' | 'upload'>
+  readonly volumeClient: Pick<VolumeClient, 'read' | 'upload' | 'measure'>
   readonly volumeStore: Pick<VolumeStore, 'checkArchive'>
   readonly signal: AbortSignal
   /** The notes of the task so far. */

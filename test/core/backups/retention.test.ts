@@ -10,7 +10,9 @@ function kept(times: readonly string[], keep: Partial<typeof nothing>): string[]
     const startedMs = Date.parse(`${time.replace('?', '')}:00Z`)
     return { time, revision, startedMs, isPartial: time.endsWith('?'), contents: [] }
   })
-  return [...retentionOf(all, { ...nothing, ...keep }).kept].map(({ time }) => time).toSorted()
+  return [...retentionOf(all, { ...nothing, ...keep }, new Set()).kept]
+    .map(({ time }) => time)
+    .toSorted()
 }
 
 void t.test('the last backup of each day, week and month stays', async (t) => {
@@ -42,10 +44,29 @@ void t.test('the newest backup with each of the contents stays, even a partial o
     isPartial: revision === 2,
     contents,
   }))
-  const { kept: stay, lastWith } = retentionOf(all, nothing)
+  const { kept: stay, lastWith } = retentionOf(all, nothing, new Set())
   t.same(
     [...stay].map(({ revision }) => revision),
     [4, 2, 1],
   )
   t.same([...lastWith.values()], [['c'], ['b']])
+})
+
+void t.test('the last backup of deleted contents stays for the time that is covered', async (t) => {
+  /** Whether the second backup stays. Only it has `a`. */
+  const stays = (days: number[], keep: Partial<typeof nothing>, existing: string[] = []) => {
+    const all = days.map((day, revision) => ({
+      revision,
+      startedMs: day * 86_400_000,
+      isPartial: false,
+      contents: revision === 1 ? ['a'] : [],
+    }))
+    return retentionOf(all, { ...nothing, ...keep }, new Set(existing)).lastWith.size === 1
+  }
+  t.ok(stays([0, 1, 31], {}))
+  t.notOk(stays([0, 1, 32], {}))
+  t.ok(stays([0, 1, 999], {}, ['a']), 'it exists, but new backups lack it')
+  t.ok(stays([0, 1, 40, 63], { monthly: 2 }))
+  t.notOk(stays([0, 1, 40, 64], { monthly: 2 }))
+  t.ok(stays([0, 40, 41, 9999], { monthly: 3 }), 'the clock has jumped')
 })

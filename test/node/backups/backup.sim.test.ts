@@ -2,6 +2,7 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { listAll } from '../../../src/node/cluster-state/follow.ts'
+import { cancelOperation } from '../../../src/node/volumes/client.ts'
 import { machinesRunning, request, requestFrom, startUnit } from '../../sim/helpers/unit-helpers.ts'
 import * as volumes from '../../sim/helpers/volume-helpers.ts'
 import * as f from './fixture.ts'
@@ -121,6 +122,38 @@ void t.test('a backup outlives the leader, and the machine that makes it', async
   t.same(await f.alertsOf(cluster), [], 'a cancelled backup raises no alert')
   t.equal(machinesRunning(cluster, 'db.service').length, 1)
 })
+
+void t.test(
+  'an export is repeated after a restart of its node, but not if cancelled',
+  async (t) => {
+    const cluster = await volumes.startVolumeCluster(4, 1)
+    const owner = await volumes.startWriter(cluster, `MachineID=${cluster.machines[3]!.id}`)
+    await f.addTarget(cluster)
+    owner.engine.volumeTools.stepMsMax = 1000
+    const backUpWith = async (interrupt: () => unknown) => {
+      let isSending = false
+      owner.engine.volumeTools.onStep = (step) => (isSending ||= step === 'read')
+      await f.startTask(cluster, { kind: 'backup' })
+      await volumes.until(cluster, 'the export is read', () => isSending)
+      await interrupt()
+      return f.untilTask(cluster)
+    }
+    for (const stop of [() => owner.crash(), () => volumes.settled(cluster, owner.stop())]) {
+      const task = await backUpWith(async () => {
+        await stop()
+        await cluster.runFor(10_000)
+        owner.startIfStopped()
+      })
+      t.equal(task.error, undefined)
+      t.match(f.backupsIn(cluster)[0], { state: 'complete', volumes: 1 })
+    }
+    const { store } = volumes.storeContextOf(cluster)
+    const cancel = () => cancelOperation(store, f.openOperations(cluster)[0]!.id)
+    const task = await backUpWith(() => volumes.settled(cluster, cancel()))
+    t.ok(task.error)
+    t.match(f.backupsIn(cluster)[0], { state: 'partial' })
+  },
+)
 
 void t.test('the locks that rebooted voters have left do not fail a backup', async (t) => {
   const cluster = await volumes.startVolumeCluster()

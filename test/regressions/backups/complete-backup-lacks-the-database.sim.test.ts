@@ -83,3 +83,24 @@ await t.test('a backup is complete only when the operator has excluded all of th
   t.equal(await stateWith({ volumes: ['pg'] }), 'limited')
   t.equal(await stateWith({ volumes: ['pg'], excluded: ['*:/*/*'] }), 'complete')
 })
+
+await t.test('the first backup names the volume of a unit that has stopped before', async (t) => {
+  await start('early', '-v /var/spool', 'KeepAnonymousVolumes=true')
+  await cluster.runFor(10_000)
+  await request(cluster, 'PUT', '/v1/units/early.service', { desired: 'inactive' })
+  await cluster.runFor(10_000)
+  cluster.leader!.machine.crash()
+  for (const machine of cluster.machines) machine.startIfStopped()
+  await cluster.runFor(10_000)
+  t.match((await jangada(cluster, 'backup run')).out, 'early.service:/var/spool')
+})
+
+await t.test('a volume with options that no unit file has is left out, and only it', async (t) => {
+  await startUnit(cluster, 'cms.service', volumes.writerFile('', ['share', 'tables']))
+  const owner = await volumes.untilWritten(cluster, 'tables')
+  owner.engine.volumeTools.withOptions.add('share')
+  await addTarget(cluster, { volumes: ['share', 'tables'] }, { url: '/mnt/backup' })
+  t.match(await jangada(cluster, 'backup run'), { code: 0, out: /is limited[^]*Left out: .*share/ })
+  const restore = 'backup restore --volume tables --as copy'
+  t.match(await jangada(cluster, restore), { code: 0 })
+})

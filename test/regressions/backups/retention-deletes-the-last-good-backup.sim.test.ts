@@ -36,6 +36,31 @@ await t.test('a volume or a project is no longer in new backups', async (t) => {
   t.match(shop, { code: 0, out: withShop })
 })
 
+await t.test(
+  'the last backup of a removed project expires, but not that of a volume',
+  async (t) => {
+    const { cluster } = await f.startWithWorker(f.keepOne)
+    const withData = await f.backUp(cluster)
+    await addTarget(cluster, { ...f.keepOne, excluded: ['data'] })
+    await f.deployProject(cluster, 'preview', ['drafts'])
+    const withPreview = await f.backUp(cluster)
+    await request(cluster, 'DELETE', '/v1/projects/preview')
+    await cluster.runFor(15_000)
+    t.match(await jangada(cluster, 'volume forget drafts'), { code: 0 })
+    const staysAfter = async (days: number) => {
+      for (const machine of cluster.machines) machine.stepWallClock(days * 86_400_000)
+      // A scheduled backup is due.
+      await cluster.runFor(60_000)
+      await untilTask(cluster)
+      return backupsIn(cluster)
+        .slice(1)
+        .map(({ id }) => id)
+    }
+    t.same(await staysAfter(29), [withPreview, withData])
+    t.same(await staysAfter(2), [withData])
+  },
+)
+
 await t.test('a backup that has lost a part displaces no good one', async (t) => {
   const { cluster } = await f.startWithWorker()
   const good = await f.backUp(cluster)

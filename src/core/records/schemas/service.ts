@@ -1,5 +1,6 @@
 /** The records of services: what clients want, the files, and how far the cluster is. See `docs/explanation/services.md`. */
 import * as Type from 'typebox'
+import { anonymousVolumePathsMax } from '../../../base/units/engine-facts.ts'
 import { author, count, hexId, registryDigest, text, timeMs, unitText, version } from '../fields.ts'
 import { callerPermissionsSchema } from './autoscale.ts'
 import { versionSchema } from './unit.ts'
@@ -169,5 +170,7 @@ export const serviceStatusSchema = Type.Object({
   onlyMachine: Type.Optional(hexId),
   /** The latest restart after a crash, on the clock of the unit's machine. A service may be ready between two crashes. */
   lastRestart: Type.Optional(Type.Object({ unit: text, atMs: timeMs })),
+  /** Where its containers have anonymous volumes. Only a container shows that, so the paths stay while none runs. */
+  anonymousVolumePaths: Type.Optional(Type.Array(text, { maxItems: anonymousVolumePathsMax })),
 })
 export type ServiceStatus = Type.Static<typeof serviceStatusSchema>

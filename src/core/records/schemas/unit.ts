@@ -1,6 +1,7 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
 import { architectures } from '../../../base/machines/architecture.ts'
+import { anonymousVolumePathsMax } from '../../../base/units/engine-facts.ts'
 import { startFaults } from '../../../base/units/run.ts'
 import { labelRulesCharactersMax } from '../../../base/units/volume-policy.ts'
 import { callerPermissionsSchema } from './autoscale.ts'
@@ -248,9 +249,6 @@ export const volumeSchema = Type.Object({
   isLocked: Type.Optional(Type.Literal(true)),
 })
 export type VolumeRecord = Type.Static<typeof volumeSchema>
-
-/** No image is expected to declare more volumes. A unit's state lists only the first ones. */
-export const anonymousVolumePathsMax = 16
 
 /** `/jangada/states/MACHINE/UNIT`: the last unit state that the machine's agent reported. */
 export const unitStateSchema = Type.Object({

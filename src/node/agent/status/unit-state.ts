@@ -1,4 +1,5 @@
 /** Builds the state that a machine reports for one unit. */
+import { anonymousVolumePathsMax } from '../../../base/units/engine-facts.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import {
   hasHealthyContainer,
@@ -11,10 +12,7 @@ import { engineWait } from '../../../base/units/waits.ts'
 import { followRun } from '../../../core/reconcile/run-sequence.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import {
-  anonymousVolumePathsMax,
-  type UnitStateRecord,
-} from '../../../core/records/schemas/unit.ts'
+import { type UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { containerAddressesMax } from '../../../core/records/schemas/overlay.ts'
 
 export interface StateContext {
