@@ -46,6 +46,7 @@ jobs:
           - steady-requests
           - systemd
           - volumes-simulated
+          - year
     steps:
       - uses: actions/checkout@v7
         with:

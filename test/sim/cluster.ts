@@ -100,7 +100,7 @@ export class SimulatedCluster {
   readonly records = new CommittedRecords()
   readonly raftLogs = new RaftLogs()
   readonly effects = new Effects()
-  readonly machines: readonly SimulatedMachine[]
+  readonly #machines: SimulatedMachine[]
   /** The last of `machines`, if there is a blank one. */
   readonly blankMachine: SimulatedMachine | undefined
   readonly shape: Shape
@@ -143,8 +143,10 @@ export class SimulatedCluster {
     this.#crypto = simulatedCrypto(this.random.fork())
     this.shape = shape ?? chooseShape(this.random.fork())
     this.endpoints = new SimulatedEndpoints(this.network)
-    this.machines = Array.from({ length: this.shape.machines + Number(hasBlankMachine) }, (_, at) =>
-      this.#makeMachine(at, this.endpoints),
+    const mayVote = this.shape.machines - (this.shape.workers ?? 0)
+    this.#machines = Array.from(
+      { length: this.shape.machines + Number(hasBlankMachine) },
+      (_, at) => this.#makeMachine(at, at < mayVote ? 'voter' : 'worker'),
     )
     this.blankMachine = this.machines[this.shape.machines]
     this.#observed = this.machines.map(() => undefined)
@@ -153,6 +155,18 @@ export class SimulatedCluster {
     this.records.onRevision((batch) => {
       for (const invariant of this.invariants) invariant.revision?.(batch)
     })
+  }
+
+  get machines(): readonly SimulatedMachine[] {
+    return this.#machines
+  }
+
+  /** Adds a machine that may vote. It joins with this token when it is started. */
+  addMachine(joinToken: string): SimulatedMachine {
+    const machine = this.#makeMachine(this.#machines.length, 'voter')
+    this.#joinTokens.voter = joinToken
+    this.#machines.push(machine)
+    return machine
   }
 
   /** Fails the simulation because of an unhandled error. */
@@ -332,7 +346,7 @@ export class SimulatedCluster {
     }
   }
 
-  #makeMachine(at: number, endpoints: SimulatedEndpoints): SimulatedMachine {
+  #makeMachine(at: number, roleCeiling: MachineSpec['roleCeiling']): SimulatedMachine {
     const number = at + 1
     const random = this.random.fork()
     const spec: MachineSpec = {
@@ -341,7 +355,7 @@ export class SimulatedCluster {
       host: `10.0.0.${number}`,
       metadata: { disk: at % 2 === 0 ? 'ssd' : 'hdd' },
       clockRate: 1 + (2 * random.fraction() - 1) * clockErrorMax,
-      roleCeiling: at < this.shape.machines - (this.shape.workers ?? 0) ? 'voter' : 'worker',
+      roleCeiling,
     }
     return new SimulatedMachine(
       spec,
@@ -351,7 +365,7 @@ export class SimulatedCluster {
         repositories: this.repositories,
         urls: this.urls,
         ca: this.ca,
-        endpoints,
+        endpoints: this.endpoints,
         crypto: this.#crypto,
         memberSizes: memberSizesOf(this.shape),
         timeline: this.timeline,

@@ -25,7 +25,7 @@ import type { MachineFacts } from '../../src/node/enrol/messages.ts'
 import { createFirstMember, type MemberSizes } from '../../src/node/replica/local-replica.ts'
 import type { Crypto, KeyPair } from '../../src/ports/crypto.ts'
 import type { Disk } from '../../src/ports/files/disk.ts'
-import { SimulatedClock, wallMsAtZero } from './ports/clock.ts'
+import { SimulatedClock } from './ports/clock.ts'
 import { SimulatedDisk } from './ports/disk/disk.ts'
 import { SimulatedEngine } from './ports/engine/engine.ts'
 import { SimulatedNetworks } from './ports/engine/networks.ts'
@@ -579,7 +579,7 @@ export class SimulatedMachine {
 
   /** The machine's time of day, approximately. */
   get wallMs(): number {
-    return wallMsAtZero + Math.floor(this.#environment.network.time.nowMs) + this.#wallStepMs
+    return this.#environment.network.time.wallMs + this.#wallStepMs
   }
 
   stepWallClock(byMs: number): void {

@@ -177,6 +177,10 @@ export class SimulatedProcess {
     })
   }
 
+  get node(): ClusterNode | undefined {
+    return this.#node
+  }
+
   get blobs(): Blobs {
     return this.#node!.blobs
   }

@@ -36,7 +36,7 @@ interface Routes {
 }
 
 /** Traefik's configuration on each machine that has one. */
-export const routesOfProxies = ({ machines }: SimulatedCluster): Routes[] =>
+export const routesOfProxies = ({ machines }: Pick<SimulatedCluster, 'machines'>): Routes[] =>
   machines.flatMap(({ proxyFiles }) => {
     const text = proxyFiles.contentAt('/run/secrets-of/jangada-proxy@.service/routes.yaml')
     return text === undefined ? [] : [JSON.parse(text) as Routes]

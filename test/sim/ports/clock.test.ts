@@ -107,3 +107,19 @@ t.test(
     t.equal(Math.round(fastClock.monotonicMs()), 101_000)
   },
 )
+
+t.test('a skip fires long timers once and in order, and short ones keep their delay', async (t) => {
+  const hourMs = 3_600_000
+  const time = new SimulatedTime(new SeededRandom(1))
+  const clock = new SimulatedClock(time, new SeededRandom(1))
+  const fired: number[] = []
+  for (const delayMs of [3 * hourMs, hourMs, 60_000, 1000])
+    clock.after(delayMs, () => fired.push(delayMs))
+  time.skip(2 * hourMs)
+  t.same([clock.monotonicMs(), clock.uptimeMs(), clock.wallMs()], [0, 2 * hourMs, time.wallMs])
+  t.equal(new SimulatedClock(time, new SeededRandom(1)).wallMs(), time.wallMs)
+  await time.runFor(hourMs - 1)
+  t.same(fired, [60_000, hourMs, 1000])
+  await time.runFor(1)
+  t.equal(fired.at(-1), 3 * hourMs)
+})

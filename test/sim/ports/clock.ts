@@ -9,14 +9,17 @@ import type { Clock, Timer } from '../../../src/ports/clock.ts'
 
 /** An event in the queue, and the timer that cancels it. */
 class Event implements Timer {
-  readonly dueUs: number
+  dueUs: number
+  /** Whether `SimulatedTime.skip` shortens the wait. */
+  readonly isLong: boolean
   readonly order: number
   readonly sequence: number
   /** Undefined after `cancel`. */
   fire: (() => void) | undefined
 
-  constructor(dueUs: number, order: number, sequence: number, fire: () => void) {
+  constructor(dueUs: number, isLong: boolean, order: number, sequence: number, fire: () => void) {
     this.dueUs = dueUs
+    this.isLong = isLong
     this.order = order
     this.sequence = sequence
     this.fire = fire
@@ -27,6 +30,11 @@ class Event implements Timer {
   }
 }
 
+/** Skipped time counts for a process's timers of at least this length. Shorter ones belong to heartbeats and retries. */
+const longTimerMsMin = 5000
+/** After a skip, long timers wait this long, so that a call that was on its way is answered before its timeout. */
+export const afterSkipMs = 200
+
 /**
  * The event queue of a simulated cluster. It keeps the true time: the simulated time without clock errors. Nodes see
  * only the time of their own `SimulatedClock`. Times are whole microseconds, so that sums are exact.
@@ -36,6 +44,7 @@ export class SimulatedTime {
   readonly #heap: Event[] = []
   #nowUs = 0
   #sequence = 0
+  #skippedMs = 0
 
   constructor(random: SeededRandom) {
     this.#random = random
@@ -45,18 +54,47 @@ export class SimulatedTime {
     return this.#nowUs / 1000
   }
 
+  /** The sum of all skips, which `nowMs` does not include. */
+  get skippedMs(): number {
+    return this.#skippedMs
+  }
+
+  /** The true time of day. */
+  get wallMs(): number {
+    return wallMsAtZero + this.#skippedMs + Math.floor(this.nowMs)
+  }
+
+  /**
+   * Lets idle time pass without simulating it. Wall clocks and `uptimeMs` jump, and `monotonicMs` does not. Each long timer
+   * that comes due meanwhile fires once, in order. Short timers and messages keep their delays.
+   */
+  skip(ms: number): void {
+    assert(Number.isSafeInteger(ms) && ms >= 0, 'a skip is a whole number of milliseconds')
+    this.#skippedMs += ms
+    const events = this.#heap.splice(0).filter(({ fire }) => fire !== undefined)
+    let earliestUs = this.#nowUs + afterSkipMs * 1000
+    for (const event of events.toSorted((a, b) => a.dueUs - b.dueUs)) {
+      if (event.isLong && event.dueUs > earliestUs) {
+        event.dueUs = Math.max(earliestUs, event.dueUs - ms * 1000)
+        earliestUs += 1
+      }
+      push(this.#heap, event)
+    }
+  }
+
   /** The number of events that are not cancelled. */
   get pending(): number {
     return this.#heap.reduce((count, event) => count + (event.fire === undefined ? 0 : 1), 0)
   }
 
-  /** Calls `fire` once, `delayMs` of true time from now, rounded up to a microsecond. */
-  after(delayMs: number, fire: () => void): Timer {
+  /** Calls `fire` once, `delayMs` of true time from now, rounded up to a microsecond. See `skip` for `isLong`. */
+  after(delayMs: number, fire: () => void, options?: { readonly isLong: boolean }): Timer {
     assert(!Number.isNaN(delayMs), 'a delay is a number')
     const delayUs = Math.ceil(Math.max(0, delayMs) * 1000)
     this.#sequence += 1
     const dueUs = this.#nowUs + delayUs
-    const event = new Event(dueUs, this.#random.uint32() | 0, this.#sequence, fire)
+    const isLong = options?.isLong ?? false
+    const event = new Event(dueUs, isLong, this.#random.uint32() | 0, this.#sequence, fire)
     push(this.#heap, event)
     return event
   }
@@ -156,15 +194,17 @@ export interface SimulatedClockOptions {
 /** 2026-01-01. Any date works, as long as every run uses the same one. */
 export const wallMsAtZero = 1_767_225_600_000
 
-/** A timer of one process. `dueMs` is the time on that process's clock. */
+/** A timer of one process. `dueMs` is the time on that process's clock: `uptimeMs` for a long timer. */
 class ProcessTimer implements Timer {
   readonly dueMs: number
+  readonly isLong: boolean
   /** Undefined after `cancel`. */
   fire: (() => void) | undefined
   event: Timer | undefined
 
-  constructor(dueMs: number, fire: () => void) {
+  constructor(dueMs: number, isLong: boolean, fire: () => void) {
     this.dueMs = dueMs
+    this.isLong = isLong
     this.fire = fire
   }
 
@@ -184,6 +224,7 @@ export class SimulatedClock implements Clock {
   #rateSinceTrueMs: number
   readonly #timerLatenessMsMax: number
   #wallOffsetMs: number
+  readonly #skippedBeforeMs: number
   #state: 'running' | 'paused' | 'stopped' = 'running'
   /** Timers that came due during a pause; they fire when it ends. */
   #overdue: ProcessTimer[] = []
@@ -195,33 +236,45 @@ export class SimulatedClock implements Clock {
     assert(this.#rate > 0, 'a clock runs forward')
     this.#rateSinceTrueMs = time.nowMs
     this.#timerLatenessMsMax = options.timerLatenessMsMax ?? 0
-    this.#wallOffsetMs = (options.wallMsAtZero ?? wallMsAtZero) + time.nowMs * this.#rate
+    this.#skippedBeforeMs = time.skippedMs
+    this.#wallOffsetMs =
+      (options.wallMsAtZero ?? wallMsAtZero) + time.skippedMs + time.nowMs * this.#rate
   }
 
   monotonicMs(): number {
     return this.#rateSinceMs + (this.#time.nowMs - this.#rateSinceTrueMs) * this.#rate
   }
 
+  /** `monotonicMs` and the time that was skipped. */
+  uptimeMs(): number {
+    return this.monotonicMs() + (this.#time.skippedMs - this.#skippedBeforeMs)
+  }
+
   /** Never negative, because the kernel accepts no time before 1970. */
   wallMs(): number {
-    return Math.max(0, Math.floor(this.#wallOffsetMs + this.monotonicMs()))
+    return Math.max(0, Math.floor(this.#wallOffsetMs + this.uptimeMs()))
   }
 
   after(delayMs: number, fire: () => void): Timer {
     if (this.#state === 'stopped') return { cancel: () => undefined }
-    const timer = new ProcessTimer(this.monotonicMs() + Math.max(0, delayMs), fire)
+    const isLong = delayMs >= longTimerMsMin
+    const timer = new ProcessTimer(this.#readMs(isLong) + Math.max(0, delayMs), isLong, fire)
     const latenessMs = this.#random.fraction() * this.#timerLatenessMsMax
     this.#arm(timer, Math.max(0, delayMs) / this.#rate + latenessMs)
     return timer
   }
 
+  #readMs(isLong: boolean): number {
+    return isLong ? this.uptimeMs() : this.monotonicMs()
+  }
+
   #arm(timer: ProcessTimer, trueMs: number): void {
-    timer.event = this.#time.after(trueMs, () => this.#fireIfDue(timer))
+    timer.event = this.#time.after(trueMs, () => this.#fireIfDue(timer), timer)
   }
 
   #fireIfDue(timer: ProcessTimer): void {
     if (this.#state === 'running') {
-      if (this.monotonicMs() < timer.dueMs) this.#arm(timer, this.#trueMsUntil(timer.dueMs))
+      if (this.#readMs(timer.isLong) < timer.dueMs) this.#arm(timer, this.#trueMsUntil(timer))
       else timer.fire?.()
     } else if (this.#state === 'paused') this.#overdue.push(timer)
   }
@@ -238,8 +291,8 @@ export class SimulatedClock implements Clock {
    * this delay, so that it never fires early. The minimum is one microsecond, because floating-point products may be
    * rounded down.
    */
-  #trueMsUntil(dueMs: number): number {
-    return Math.max(0.001, (dueMs - this.monotonicMs()) / this.#rate)
+  #trueMsUntil({ dueMs, isLong }: ProcessTimer): number {
+    return Math.max(0.001, (dueMs - this.#readMs(isLong)) / this.#rate)
   }
 
   /**

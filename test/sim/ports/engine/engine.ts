@@ -27,7 +27,7 @@ import type { DiskSpace, PullOptions, RegistryImage } from '../../../../src/port
 import { dataPathsOf } from '../../../../src/core/units/data-paths.ts'
 import { localVolumesOf } from '../../../../src/core/units/docker/volumes.ts'
 import type { Timer } from '../../../../src/ports/clock.ts'
-import type { SimulatedTime } from '../clock.ts'
+import { type SimulatedTime, wallMsAtZero } from '../clock.ts'
 import { SimulatedImages } from './engine-images.ts'
 import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
@@ -82,8 +82,6 @@ interface Subscriber {
   ended: boolean
 }
 
-/** The date at which simulated time begins. */
-const wallMsAtZero = 1_767_225_600_000
 const sigkillExitCode = 137
 const signalNumbers: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGKILL: 9 }
 /** The time after which a real client stops waiting for a response. */
@@ -713,7 +711,8 @@ export class SimulatedEngine implements Containers {
 
   /** Makes the container print a line. */
   print(id: string, text: string, stream?: OutputLine['stream']): void {
-    this.outputOf(id).print(text, wallMsAtZero + this.#time.nowMs + this.wallStepMs, stream)
+    const { nowMs, skippedMs } = this.#time
+    this.outputOf(id).print(text, wallMsAtZero + skippedMs + nowMs + this.wallStepMs, stream)
   }
 
   outputOf(id: string): SimulatedOutput {
@@ -889,7 +888,7 @@ export class SimulatedEngine implements Containers {
   }
 
   #wallMs(): number {
-    return wallMsAtZero + Math.floor(this.#time.nowMs)
+    return this.#time.wallMs
   }
 }
 

@@ -152,10 +152,11 @@ export class StreamPipe {
     if (this.#blockedSinceMs !== undefined) return
     const sinceMs = this.#network.time.nowMs
     this.#blockedSinceMs = sinceMs
-    this.#network.time.after(giveUpMs, () => {
+    const giveUp = (): void => {
       if (!this.#isDead && this.#blockedSinceMs === sinceMs)
         this.#breakConnection('the peer does not answer')
-    })
+    }
+    this.#network.time.after(giveUpMs, giveUp, { isLong: true })
   }
 
   #breakConnection(reason: string): void {
