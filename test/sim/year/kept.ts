@@ -37,6 +37,10 @@ export function boundsOfKept(before: Sizes, after: Sizes): Bound[] {
       (usual) => usual + removedMachines,
     ],
     [/^bytes of records \/jangada\/machines\//, (usual) => usual + kibibyte * removedMachines],
+    [
+      /^bytes of memory (KnownMachines\.|ServedSummaries\.|HeartbeatRelay\.#lastHeartbeats|memoize)/,
+      (usual) => usual + kibibyte * removedMachines,
+    ],
     // The audit log has a quota for each kind of entry, and the last uses of 10,000 tokens.
     [/^bytes of files audit\/\w+\//, () => 4 * mebibyte],
     [/^bytes of (files audit\/token-uses|memory AuditLog\.#uses)/, () => 10_000 * 100],
