@@ -52,6 +52,8 @@ export function boundsOfKept(before: Sizes, after: Sizes): Bound[] {
     [/^number of files previous-runs\//, () => 128],
     [/^bytes of (files previous-runs\/|memory PreviousRuns\.)/, () => 128 * kibibyte],
     [/^bytes of memory CopyStore\./, () => 16 * mebibyte],
+    // That of a removed machine is on disk for a week.
+    [/^bytes of files log-copies\//, () => 16 * kibibyte],
     // The leader lists an image for ten minutes in which no time is skipped.
     [/^bytes of memory ImageHolders\./, () => imagesPerMachineMax * kibibyte],
     // Decoded records are cached in two generations.
