@@ -14,6 +14,8 @@ interface Backup {
   readonly isPartial: boolean
   /** What can be restored from it, such as `volume data`. */
   readonly contents: readonly string[]
+  /** What the cluster had at that time, whether or not the backup has it. */
+  readonly existing: readonly string[]
 }
 
 export interface Retention<T> {
@@ -26,13 +28,13 @@ export interface Retention<T> {
  * `all`: the backups of one cluster. Partial backups never take the place of others. They stay, by the same rules, until a
  * whole one is newer. The newest backup of each sort always stays.
  *
- * The newest one with each of the contents stays too: without a limit if they are among `existing`, and otherwise for the
- * time that `keep` covers. A wrong clock cannot end that time while the rules keep an older backup.
+ * The newest one with each of the contents stays too, until they have been gone for the time that `keep` covers. That time
+ * begins with the last backup at which they existed, so that backup stays as long. A wrong clock cannot end the time while
+ * the rules keep an older backup.
  */
 export function retentionOf<T extends Backup>(
   all: readonly T[],
   keep: BackupSettings['keep'],
-  existing: ReadonlySet<string>,
 ): Retention<T> {
   const newestFirst = all.toSorted((a, b) => b.revision - a.revision)
   const whole = newestFirst.filter(({ isPartial }) => !isPartial)
@@ -56,11 +58,18 @@ export function retentionOf<T extends Backup>(
   const oldestRevision = Math.min(...[...kept].map(({ revision }) => revision))
   const lastWith = new Map<T, readonly string[]>()
   const seen = new Set<string>()
+  const lastExistedAt = new Map<string, T>()
   for (const backup of newestFirst) {
-    const unseen = backup.contents.filter((each) => !seen.has(each))
-    for (const each of unseen) seen.add(each)
-    const isExpired = backup.startedMs < expiredBeforeMs && backup.revision < oldestRevision
-    const needed = isExpired ? unseen.filter((each) => existing.has(each)) : unseen
+    for (const each of backup.existing)
+      if (!lastExistedAt.has(each)) lastExistedAt.set(each, backup)
+    const needed: string[] = []
+    for (const each of backup.contents.filter((name) => !seen.has(name))) {
+      seen.add(each)
+      const last = lastExistedAt.get(each) ?? backup
+      if (last.startedMs < expiredBeforeMs && last.revision < oldestRevision) continue
+      needed.push(each)
+      if (last !== backup) kept.add(last)
+    }
     if (needed.length === 0 || kept.has(backup)) continue
     kept.add(backup)
     lastWith.set(backup, needed)

@@ -46,11 +46,10 @@ async function removeUnused(
   const all = []
   for (const each of backupsOf(own)) {
     const backup = await backups.inspect(each, listed)
-    all.push({ ...backup, isPartial: lackedBy(backup).length > 0, contents: contentsOf(backup) })
+    const isPartial = lackedBy(backup).length > 0
+    all.push({ ...backup, isPartial, contents: contentsOf(backup), existing: existingAt(backup) })
   }
-  const [newest] = all
-  const existing = new Set(newest === undefined ? [] : existingAt(newest))
-  const { kept, lastWith } = retentionOf(all, target.settings.keep, existing)
+  const { kept, lastWith } = retentionOf(all, target.settings.keep)
   for (const [{ id }, contents] of lastWith)
     notes.push(`Backup ${id} stays, because it is the last one with ${listNames(contents)}`)
   const used = [...kept].flatMap(({ manifest }) => Object.values(manifest.parts))
@@ -73,7 +72,6 @@ function contentsOf(backup: Inspected): string[] {
   return describeContents(volumesIn(backup), projects)
 }
 
-/** What the cluster had at the time of the backup, whether or not the backup has it. */
 function existingAt({ manifest }: Inspected): string[] {
   const intact = { manifest, lost: [] }
   const leftOut = manifest.leftOut.map(({ name }) => name)

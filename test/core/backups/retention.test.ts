@@ -8,11 +8,9 @@ const nothing = { last: 0, daily: 0, weekly: 0, monthly: 0 }
 function kept(times: readonly string[], keep: Partial<typeof nothing>): string[] {
   const all = times.map((time, revision) => {
     const startedMs = Date.parse(`${time.replace('?', '')}:00Z`)
-    return { time, revision, startedMs, isPartial: time.endsWith('?'), contents: [] }
+    return { time, revision, startedMs, isPartial: time.endsWith('?'), contents: [], existing: [] }
   })
-  return [...retentionOf(all, { ...nothing, ...keep }, new Set()).kept]
-    .map(({ time }) => time)
-    .toSorted()
+  return [...retentionOf(all, { ...nothing, ...keep }).kept].map(({ time }) => time).toSorted()
 }
 
 void t.test('the last backup of each day, week and month stays', async (t) => {
@@ -43,8 +41,9 @@ void t.test('the newest backup with each of the contents stays, even a partial o
     startedMs: revision,
     isPartial: revision === 2,
     contents,
+    existing: contents,
   }))
-  const { kept: stay, lastWith } = retentionOf(all, nothing, new Set())
+  const { kept: stay, lastWith } = retentionOf(all, nothing)
   t.same(
     [...stay].map(({ revision }) => revision),
     [4, 2, 1],
@@ -53,19 +52,22 @@ void t.test('the newest backup with each of the contents stays, even a partial o
 })
 
 void t.test('the last backup of deleted contents stays for the time that is covered', async (t) => {
-  /** Whether the second backup stays. Only it has `a`. */
-  const stays = (days: number[], keep: Partial<typeof nothing>, existing: string[] = []) => {
+  /** Whether the second backup stays. Only it has `a`, which exists until the backup `lastRevision`. */
+  const stays = (days: number[], keep: Partial<typeof nothing>, lastRevision = 1) => {
     const all = days.map((day, revision) => ({
       revision,
       startedMs: day * 86_400_000,
       isPartial: false,
       contents: revision === 1 ? ['a'] : [],
+      existing: revision <= lastRevision ? ['a'] : [],
     }))
-    return retentionOf(all, { ...nothing, ...keep }, new Set(existing)).lastWith.size === 1
+    return retentionOf(all, { ...nothing, ...keep }).lastWith.size === 1
   }
   t.ok(stays([0, 1, 31], {}))
   t.notOk(stays([0, 1, 32], {}))
-  t.ok(stays([0, 1, 999], {}, ['a']), 'it exists, but new backups lack it')
+  t.ok(stays([0, 1, 999], {}, 2), 'it exists, but new backups lack it')
+  t.ok(stays([0, 1, 999, 1029], {}, 2), 'its time begins with the deletion')
+  t.notOk(stays([0, 1, 999, 1030], {}, 2))
   t.ok(stays([0, 1, 40, 63], { monthly: 2 }))
   t.notOk(stays([0, 1, 40, 64], { monthly: 2 }))
   t.ok(stays([0, 40, 41, 9999], { monthly: 3 }), 'the clock has jumped')

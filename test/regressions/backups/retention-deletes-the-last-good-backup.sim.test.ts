@@ -10,7 +10,7 @@ import {
   untilTask,
   url,
 } from '../../node/backups/fixture.ts'
-import { request } from '../../sim/helpers/unit-helpers.ts'
+import { destroyUnit, request } from '../../sim/helpers/unit-helpers.ts'
 import { isolate } from '../../sim/helpers/volume-helpers.ts'
 import { jangada } from '../../tools/cli/simulated-environment.ts'
 import * as f from './fixture.ts'
@@ -58,6 +58,12 @@ await t.test(
     }
     t.same(await staysAfter(29), [withPreview, withData])
     t.same(await staysAfter(2), [withData])
+
+    await destroyUnit(cluster, 'db.service')
+    await cluster.runFor(15_000)
+    t.match(await jangada(cluster, 'volume forget data'), { code: 0 })
+    t.ok((await staysAfter(29)).includes(withData), 'its time begins with the deletion')
+    t.same(await staysAfter(2), [])
   },
 )
 
