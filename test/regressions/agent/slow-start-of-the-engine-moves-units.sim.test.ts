@@ -41,3 +41,11 @@ t.test('they move if the engine does not start', async (t) => {
   await cluster.runFor(engineStartMsMax + 20_000)
   t.same(machinesRunning(cluster, 'b.service'), ['m1'])
 })
+
+t.test('they also move if the clock is set back meanwhile', async (t) => {
+  const { cluster } = await startAfterPowerCut()
+  await cluster.runFor(20_000)
+  for (const machine of cluster.machines) machine.stepWallClock(-3_600_000)
+  await cluster.runFor(engineStartMsMax)
+  t.same(machinesRunning(cluster, 'b.service'), ['m1'])
+})

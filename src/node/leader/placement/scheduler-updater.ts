@@ -158,8 +158,11 @@ export class SchedulerUpdater {
     if (this.#input.machine(machine)?.readonlyFilesystem === true) return false
     const condition = this.#engineConditionOf(machine)
     // After a boot, the machine's own units wait for its engine. Otherwise they would pile up on the fastest machines.
-    if (condition?.reason === engineStarting)
-      return isReported === true && this.#statesWallMs - condition.sinceMs < engineStartMsMax
+    if (condition?.reason === engineStarting) {
+      // The absolute value, because a boot is when clocks get corrected.
+      const waitedMs = Math.abs(this.#statesWallMs - condition.sinceMs)
+      return isReported === true && waitedMs < engineStartMsMax
+    }
     // The condition outlasts a hang. Containers often restart in that time, because the hang has failed their health checks.
     return condition?.isAnswering === true
   }
