@@ -29,8 +29,8 @@ export interface Retention<T> {
  * whole one is newer. The newest backup of each sort always stays.
  *
  * The newest one with each of the contents stays too, until they have been gone for the time that `keep` covers. That time
- * begins with the last backup at which they existed, so that backup stays as long. A wrong clock cannot end the time while
- * the rules keep an older backup.
+ * begins with the last backup at which they existed, so that backup stays as long. Against a wrong clock, two
+ * backups must be after that time, and the rules must keep no older backup.
  */
 export function retentionOf<T extends Backup>(
   all: readonly T[],
@@ -54,7 +54,8 @@ export function retentionOf<T extends Backup>(
     )
   const kept = new Set([...keptOf(whole), ...keptOf(partial)])
   const days = Math.max(deletedDaysMin, keep.daily, 7 * keep.weekly, 31 * keep.monthly)
-  const expiredBeforeMs = (newestFirst[0]?.startedMs ?? 0) - days * dayMs
+  const nowMs = Math.min(...newestFirst.slice(0, 2).map(({ startedMs }) => startedMs))
+  const expiredBeforeMs = nowMs - days * dayMs
   const oldestRevision = Math.min(...[...kept].map(({ revision }) => revision))
   const lastWith = new Map<T, readonly string[]>()
   const seen = new Set<string>()
