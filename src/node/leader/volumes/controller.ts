@@ -218,7 +218,8 @@ export class VolumeController {
     const next = nextStep(stored.value, facts)
     if (next === undefined) return
     const step = await this.#confirmed(next, stored.value, model, readSnapshot)
-    await this.#commit(stepWrites(this.#context, model, stored, step, facts))
+    if (step !== undefined)
+      await this.#commit(stepWrites(this.#context, model, stored, step, facts))
   }
 
   /** A move stops its units, and hands its data over, only if the units could still run on its target. */
@@ -227,9 +228,11 @@ export class VolumeController {
     operation: VolumeOperation,
     model: VolumeModel,
     readSnapshot: () => Promise<Snapshot>,
-  ): Promise<Step> {
+  ): Promise<Step | undefined> {
     if (!mayGiveWay(operation) || (step.phase !== 'stopping' && step.phase !== 'installing'))
       return step
+    // `nextStep` decides how long a move waits for a lost target.
+    if (model.machines.machine(operation.to)?.status !== 'ready') return undefined
     const [volume = ''] = operation.volumes
     const candidates = await this.#slices.runToEnd(
       candidatesOf(model.situationOf(volume), await readSnapshot(), model.arrivals('firm')),
