@@ -45,8 +45,8 @@ export const forgetUnitsOn = (machine: string): Operation[] =>
   [placements, states, leavingUnits].map((kind) => ({ kind: 'delete', ...kind.under(machine) }))
 
 /**
- * Revokes the key of a machine with the status `left`, and deletes its auxiliary records. The machine record and the
- * placements stay.
+ * Revokes the key of a machine with the status `left`, and deletes its auxiliary records. The placements stay, and so
+ * does the machine's record (`findForgettable`).
  */
 export function revocationOf(
   writer: EventWriter,
@@ -113,6 +113,24 @@ async function remainingUnitsOn(store: RecordReader, id: string): Promise<Remain
     if (items.length > 0) return 'unfenced'
   }
   return placed.length > 0 ? 'unfenced' : 'none'
+}
+
+/** The number of removed machines whose records stay, so that their names still appear. Clocks play no part in this. */
+export const leftMachinesMax = 100
+
+/** The removed machines beyond `leftMachinesMax` that have neither a key nor units, oldest first. */
+export async function findForgettable(store: RecordReader): Promise<Stored<MachineRecord>[]> {
+  const oldest = (await listRecords(store, machines, 'local'))
+    .filter(({ value }) => value.status === 'left')
+    .toSorted((a, b) => a.modRevision - b.modRevision)
+    .slice(0, -leftMachinesMax)
+  const found: Stored<MachineRecord>[] = []
+  for (const machine of oldest) {
+    const { id, silent } = machine.value
+    if (silent !== true || (await readLocalRecord(store, admissions, id)) !== undefined) continue
+    if ((await remainingUnitsOn(store, id)) === 'none') found.push(machine)
+  }
+  return found
 }
 
 /** Whether the state shows that no container of an earlier file is left. Such a container has that file's fencing times. */

@@ -1,6 +1,6 @@
 /**
  * Keeps the store small: deletes old events, old records of used boot nonces, expired tokens, crash records that no longer have an
- * effect, old revisions of units, the contents of removed etcd v2 directories, and old history. It also revokes
+ * effect, old revisions of units, old removed machines, the contents of removed etcd v2 directories, and old history. It also revokes
  * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
 import { type Revision, revision } from '../../base/ids.ts'
@@ -19,7 +19,7 @@ import { type Operation } from '../../core/store/types.ts'
 import { hasObsoleteKeyRequest } from '../../core/trust/admission.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
 import { listRecords } from '../cluster-state/follow.ts'
-import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
+import { findForgettable, findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 import { periodic } from './runner.ts'
@@ -58,6 +58,7 @@ const stopUnitsMsMax = 3_600_000
 const deletionsPerRound = 300
 const crashesPerRound = 100
 const tokensPerRound = 100
+const machinesPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
 
@@ -103,6 +104,7 @@ export class Housekeeping {
     await this.#deleteExpiredTokens()
     await this.#compactHistory()
     await this.#finishRemovals()
+    await this.#forgetRemovedMachines()
     await this.#deleteObsoleteKeyRequests()
     this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
   }
@@ -130,6 +132,21 @@ export class Housekeeping {
       await this.#context.store.transact({
         compare: [unchanged(machine.key, machine), unchanged(admission.key, admission)],
         then: revocationOf(this.#context, machine.value, remaining),
+        otherwise: [],
+        term: this.#leaderTerm.term,
+      })
+    }
+  }
+
+  async #forgetRemovedMachines(): Promise<void> {
+    const found = await findForgettable(timeSlicedReader(this.#context))
+    for (const machine of found.slice(0, machinesPerRound)) {
+      await this.#context.store.transact({
+        compare: [
+          unchanged(machine.key, machine),
+          unchanged(admissions.key(machine.value.id), undefined),
+        ],
+        then: [{ kind: 'delete', key: machine.key }],
         otherwise: [],
         term: this.#leaderTerm.term,
       })

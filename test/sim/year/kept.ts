@@ -1,5 +1,6 @@
 /** What is kept on purpose, and may therefore be larger than after day 60. */
 import { generationCharactersMax } from '../../../src/core/records/decode.ts'
+import { leftMachinesMax } from '../../../src/node/cluster-state/left-machines.ts'
 import { eventsMax } from '../../../src/node/leader/housekeeping.ts'
 import { imagesPerMachineMax } from '../../../src/node/leader/image-holders.ts'
 
@@ -20,7 +21,7 @@ export function boundsOfKept(before: Sizes, after: Sizes): Bound[] {
     Math.max(0, (after.get(name) ?? 0) - (before.get(name) ?? 0))
   const newEvents = growthOf('number of records /jangada/events/')
   const eventBytes = after.get('bytes of records /jangada/events/') ?? 0
-  const removedMachines = growthOf('number of removed machines')
+  const removedMachines = Math.min(growthOf('number of removed machines'), leftMachinesMax)
   return [
     // Events are deleted by their number, not by their age. They are in the store's memory, and in two snapshots.
     [/^number of records \/jangada\/events\//, () => eventsMax],
@@ -31,7 +32,7 @@ export function boundsOfKept(before: Sizes, after: Sizes): Bound[] {
     [/^bytes of files wal\/segments\//, (usual) => usual + 6 * eventBytes],
     [/^number of files wal\/segments\//, (usual) => usual + (6 * eventBytes) / (128 * kibibyte)],
     [/^bytes of memory LogWindow\.#entries/, (usual) => usual + 4 * eventBytes],
-    // The record of a removed machine stays, and so does what each node knows of it. Nothing limits their number.
+    // The records of the last removed machines stay, and so does what each node knows of them.
     [
       /^number of records \/jangada\/machines\/|^number of removed/,
       (usual) => usual + removedMachines,
