@@ -3,6 +3,7 @@ import t from 'tap'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { oldImage, systemOf } from '../../../sim/helpers/image-upgrade-helpers.ts'
 import {
+  destroyUnit,
   request,
   setMetadata,
   startUnit,
@@ -12,6 +13,8 @@ import {
 } from '../../../sim/helpers/unit-helpers.ts'
 import {
   begin,
+  isolate,
+  operationOf,
   ownerOf,
   startWriter,
   until,
@@ -127,6 +130,28 @@ t.test('a drain stops a database only after the hooks of its moving dependents',
   await until(cluster, 'the move stops it', () => cluster.records.volumes.values[0]?.isLocked)
   const rows = await unitRows(cluster, 'web.service')
   t.equal(rows.find(({ machine }) => machine !== owner.id)?.run.state, 'running')
+})
+
+t.test('a move waits for a target that is lost for a moment', async (t) => {
+  const cluster = await startCluster()
+  const owner = await startWriter(cluster, 'Prefer=disk=hdd')
+  const target = cluster.machines[2]!
+  // The hook holds the move until its unit is destroyed.
+  const service =
+    'ExecStartPre=/usr/bin/docker run --rm --volumes-from web busybox:jangada sleep 60'
+  const rules = `MachineID=${owner.id}\nDependsOn=db.service\nOrderScope=cluster`
+  await startUnit(cluster, 'web.service', unitFile(rules, { service, flags: '--name web' }))
+  await cluster.runFor(6000)
+  const move = await begin(cluster, { kind: 'move', volume: 'data', to: target.id })
+  await cluster.runFor(5000)
+  isolate(cluster, target)
+  await untilLost(cluster, target)
+  await destroyUnit(cluster, 'web.service')
+  await cluster.runFor(1000)
+  t.equal(operationOf(cluster, move)?.phase, 'preparing')
+  cluster.network.healAll()
+  t.equal((await untilPhase(cluster, move, 'starting')).phase, 'starting')
+  t.equal((await untilWritten(cluster)).name, target.name)
 })
 
 t.test('a manual failover avoids a standby that was told to reboot', async (t) => {
