@@ -138,7 +138,7 @@ void t.test(
       await interrupt()
       return f.untilTask(cluster)
     }
-    for (const stop of [() => owner.crash(), () => volumes.settled(cluster, owner.stop())]) {
+    for (const stop of [async () => owner.crash(), () => volumes.settled(cluster, owner.stop())]) {
       const task = await backUpWith(async () => {
         await stop()
         await cluster.runFor(10_000)

@@ -5,7 +5,7 @@ import type { SimulatedCluster } from '../cluster.ts'
 import { routesOfProxies } from '../helpers/certificate-helpers.ts'
 import { readUncheckedFacts, simulatedCrypto } from '../ports/crypto.ts'
 
-const { readServerCertificate } = simulatedCrypto(new SeededRandom(1))
+const crypto = simulatedCrypto(new SeededRandom(1))
 
 /** Checks each running machine's own certificate, and those of its proxy, which must have one for `host`. */
 export function findLapsedCertificates(cluster: SimulatedCluster, host: string): string[] {
@@ -26,7 +26,7 @@ export function findLapsedCertificates(cluster: SimulatedCluster, host: string):
       const served = files.flatMap((each) => {
         if (each === undefined) return []
         const read = (file: string): string => proxyFiles.contentAt(pathOf(file)) ?? file
-        const found = readServerCertificate(read(each.certFile), read(each.keyFile))
+        const found = crypto.readServerCertificate(read(each.certFile), read(each.keyFile))
         return 'problem' in found ? [] : [found]
       })
       // The certificate of a removed host name is deleted only when it has expired.
