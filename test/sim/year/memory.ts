@@ -190,6 +190,8 @@ function bytesByHolder(
     for (const { type, name, to } of heap.edgesOf(object)) {
       if (reached.has(to) || type === 'weak' || ignoredEdges.has(name)) continue
       if (name.includes('pair in WeakMap')) continue
+      // This resolves the promise of a waiting watcher. The size of that wait varies by half, with the same watchers.
+      if (name === 'wake') continue
       let { holder } = from
       if (type === 'context') holder = `${file}:${name}`
       else if (isInstance && type === 'property') holder = `${heap.nameOf(object)}.${name}`
@@ -203,6 +205,8 @@ function isOutside(heap: Heap, object: number, file: string): boolean {
   const type = heap.typeOf(object)
   if (type === 'code' || type === 'object shape' || file.startsWith(testFolder)) return true
   if (file.startsWith('node:internal/modules/')) return true
+  // The table of a WeakMap keeps the size that it had before a collection. Its keys count for whatever holds them.
+  if (type === 'object' && heap.nameOf(object) === 'WeakMap') return true
   if (type === 'closure') return file !== '' && !file.startsWith(sourceFolder)
   return heap.nameOf(object).startsWith('system / NativeContext')
 }
