@@ -71,6 +71,8 @@ const labelsBytesMax = 2 ** 20
 
 export interface VolumeStoreOptions extends PoolOptions {
   readonly connection: DockerConnection
+  /** See `Containers.restartEngine`. */
+  readonly restartEngine?: () => Promise<void>
 }
 
 interface Areas {
@@ -91,7 +93,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   constructor(options: VolumeStoreOptions) {
     this.#options = options
-    this.#engine = new EngineVolumes(options.connection)
+    this.#engine = new EngineVolumes(options.connection, options.restartEngine)
   }
 
   async list(): Promise<Port.StoredData> {
