@@ -52,7 +52,6 @@ export function openEngine(
     volumes: dockerVolumes(connection),
     volumeStore: new SystemVolumeStore({
       connection,
-      restartEngine: () => containers.restartEngine(),
       poolDirectory: volumePool,
       poolRoomBytes: volumePoolRoomBytes,
       signal,

@@ -72,8 +72,7 @@ const eventKinds = {
   'container.unlisted': ({ unit, machine }) =>
     `${unit} cannot start on ${machine}: its earlier container still runs`,
 
-  'engine.deadlocked': ({ machine }) =>
-    `the container engine of ${machine} has deadlocked, and was not restarted`,
+  'engine.needs-restart': ({ machine }) => `the container engine of ${machine} needs a restart`,
   'engine.no-live-restore': 'public',
   'engine.restarted': 'public',
 

@@ -23,13 +23,17 @@ export interface EngineVolume {
 
 export class EngineVolumes {
   readonly #connection: DockerConnection
-  readonly #restartEngine: (() => Promise<void>) | undefined
-  /** The volumes for which the engine was restarted, until they are removed. A second restart would not help. */
-  readonly #restartedFor = new Set<string>()
+  #stuck: string | undefined
 
-  constructor(connection: DockerConnection, restartEngine?: () => Promise<void>) {
+  constructor(connection: DockerConnection) {
     this.#connection = connection
-    this.#restartEngine = restartEngine
+  }
+
+  /** See `VolumeStore.takeStuckVolume`. */
+  takeStuck(): string | undefined {
+    const name = this.#stuck
+    this.#stuck = undefined
+    return name
   }
 
   /** Rejects with JGD_VOLUME_TIED if the data is not the engine's own. */
@@ -99,26 +103,16 @@ export class EngineVolumes {
         .change((docker) => docker.getContainer(holderName(name)).remove())
         .catch(ifNotFound)
       await connection.change((docker) => docker.getVolume(name).remove()).catch(ifNotFound)
-      this.#restartedFor.delete(name)
     } catch (error) {
       // Only after a refusal is it certain that the engine will not delete the directory.
       if (movesData && error instanceof EngineRefusal) await move(place, data)
       if (!(error instanceof EngineRefusal) || !error.message.includes('has active mounts'))
         throw error
-      await this.#resetMountCount(name)
+      // Docker 20.10.24 miscounts the mounts of a pooled volume whose container has outlived a restart of the engine.
+      this.#stuck = name
       const message = `the engine counts a mount of volume ${name}, which no container uses. If this lasts, run "systemctl restart docker" on its machine`
       throw new JangadaError('JGD_CONFLICT', message, { cause: error })
     }
-  }
-
-  /**
-   * If a container has outlived a restart of Docker 20.10.24, the engine never removes its volume from the pool. Only
-   * another restart corrects its count of mounts. The caller's next attempt then succeeds.
-   */
-  async #resetMountCount(name: string): Promise<void> {
-    if (this.#restartedFor.has(name)) return
-    this.#restartedFor.add(name)
-    await this.#restartEngine?.().catch(() => undefined)
   }
 }
 

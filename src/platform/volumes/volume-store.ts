@@ -71,8 +71,6 @@ const labelsBytesMax = 2 ** 20
 
 export interface VolumeStoreOptions extends PoolOptions {
   readonly connection: DockerConnection
-  /** See `Containers.restartEngine`. */
-  readonly restartEngine?: () => Promise<void>
 }
 
 interface Areas {
@@ -93,7 +91,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   constructor(options: VolumeStoreOptions) {
     this.#options = options
-    this.#engine = new EngineVolumes(options.connection, options.restartEngine)
+    this.#engine = new EngineVolumes(options.connection)
   }
 
   async list(): Promise<Port.StoredData> {
@@ -137,6 +135,10 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   async findPoolFault(): Promise<PoolFault | undefined> {
     return (await this.#locate()).pool.findFault()
+  }
+
+  takeStuckVolume(): string | undefined {
+    return this.#engine.takeStuck()
   }
 
   async describe(name: string, measures: boolean): Promise<Port.VolumeDescription | undefined> {

@@ -18,6 +18,11 @@ export interface VolumeStore {
   /** Undefined if the pool takes writes, is merely full, or does not exist. Hangs if the pool's disk does. */
   findPoolFault(): Promise<PoolFault | undefined>
   /**
+   * A volume that the engine has refused to remove since the last call, although no container uses it. Only a restart of
+   * the engine helps.
+   */
+  takeStuckVolume(): string | undefined
+  /**
    * Checks that the programs and the space for `bytes` more are there. With `isPooled`, creates, mounts or grows the pool
    * as needed.
    */

@@ -36,6 +36,7 @@ import { noVolumes } from '../../sim/ports/engine/volumes.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
+import type { VolumeStore } from '../../../src/ports/engine/volume-store.ts'
 import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 import { systemdText } from '../../support/unit-state.ts'
 import { SimulatedAccessLogFiles } from '../../sim/ports/access-log-files.ts'
@@ -70,6 +71,7 @@ export interface SentHeartbeat {
 
 export interface AgentFixtureOptions {
   readonly liveRestore?: boolean
+  readonly volumeStore?: Partial<VolumeStore>
   readonly unsupported?: SimulatedEngineOptions['unsupported']
   /** The images that can be pulled. */
   readonly registry?: readonly string[]
@@ -105,8 +107,15 @@ export class AgentFixture {
   agent: Agent
   /** The engine as the agent sees it. A test may replace it to count calls. */
   containers: Containers
+  readonly #volumeStore: AgentFixtureOptions['volumeStore']
 
-  constructor({ liveRestore = true, registry = [], unsupported }: AgentFixtureOptions = {}) {
+  constructor({
+    liveRestore = true,
+    registry = [],
+    unsupported,
+    volumeStore,
+  }: AgentFixtureOptions = {}) {
+    this.#volumeStore = volumeStore
     const { time, random } = this
     this.engine = new SimulatedEngine({
       time,
@@ -125,7 +134,7 @@ export class AgentFixture {
     return new Agent({
       networks: this.networks,
       volumes: noVolumes,
-      volumeStore: noVolumeStore(),
+      volumeStore: { ...noVolumeStore(), ...this.#volumeStore },
       hostUnits: new SimulatedSystemd(this.time).connect(),
       overlay: new SimulatedOverlay(),
       kernelNetwork: new SimulatedOverlay(),

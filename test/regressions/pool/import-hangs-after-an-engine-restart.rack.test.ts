@@ -47,4 +47,5 @@ await t.test('an import ends after the engine has crashed under its container', 
     'imported\n',
   )
   t.equal(await otherContainer(), before, 'other containers keep running')
+  t.match(await project.run('jangada events'), /shop_data, and was restarted/)
 })

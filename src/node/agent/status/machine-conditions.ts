@@ -65,8 +65,8 @@ import type { DiskSpace } from '../../../ports/engine/images.ts'
 import type { VolumeStore } from '../../../ports/engine/volume-store.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
-import { type DeadlockEvent, DeadlockWatch } from '../engine/deadlock.ts'
 import type { EngineFailuresFile } from '../engine/failures-file.ts'
+import { type EngineRestartEvent, EngineRestarts } from '../engine/restarts.ts'
 import { withRemedy } from '../../../base/text/reasons.ts'
 
 export interface MachineConditionsOptions {
@@ -77,7 +77,7 @@ export interface MachineConditionsOptions {
     Host,
     'memory' | 'pressure' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
   >
-  readonly volumeStore: Pick<VolumeStore, 'findPoolFault'>
+  readonly volumeStore: Pick<VolumeStore, 'findPoolFault' | 'takeStuckVolume'>
   readonly clock: Clock
   readonly log: Log
   readonly metrics: Metrics
@@ -105,7 +105,7 @@ export interface MachineConditionsOptions {
   readonly isListed: () => boolean
   /** See `EngineWatch.unlistedForMs`. */
   readonly unlistedForMs: () => number
-  readonly onEvent: (event: DeadlockEvent) => void
+  readonly onEvent: (event: EngineRestartEvent) => void
   /** The engine did not answer the latest probe or listing. */
   readonly onEngineUnresponsive: () => void
   /** The conditions have changed, and the leader should learn of it soon. */
@@ -117,7 +117,7 @@ type DiskName = 'engine' | 'state'
 
 export class MachineConditions {
   readonly #options: MachineConditionsOptions
-  readonly #deadlockWatch: DeadlockWatch
+  readonly #restarts: EngineRestarts
   readonly #startedMs: number
   #engine = initialEngineState([])
   #engineDiskPressure = initialDiskState([])
@@ -151,7 +151,7 @@ export class MachineConditions {
   constructor(options: MachineConditionsOptions) {
     this.#options = options
     this.#startedMs = options.clock.monotonicMs()
-    this.#deadlockWatch = new DeadlockWatch(options)
+    this.#restarts = new EngineRestarts(options)
   }
 
   /** The machine's conditions; undefined before `restore`, and until the states of the engine and the disks are known. */
@@ -257,7 +257,10 @@ export class MachineConditions {
     const { containers, clock, isListed, unlistedForMs, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const failure = await containers.probeEngine()
-    this.#deadlockWatch.update(failure?.looksDeadlocked === true)
+    this.#restarts.update({
+      looksDeadlocked: failure?.looksDeadlocked === true,
+      stuckVolume: this.#options.volumeStore.takeStuckVolume(),
+    })
     // A listing inspects containers, so one stuck container can block the listing. The agent then starts nothing.
     const failedProbe =
       failure?.command ?? (unlistedForMs() >= failedListingsMs ? 'docker inspect' : undefined)

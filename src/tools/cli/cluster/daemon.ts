@@ -28,7 +28,7 @@ export const daemon = defineCommand({
         'engine-restart': {
           type: 'boolean',
           default: true,
-          describe: 'Restart a deadlocked dockerd; --no-engine-restart only reports it',
+          describe: 'Restart a stuck dockerd; --no-engine-restart only reports it',
         },
         'volume-pool': {
           ...text('Directory on btrfs for volumes with copies (default: a file)'),

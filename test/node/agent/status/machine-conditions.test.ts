@@ -43,7 +43,7 @@ async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]>
       kernelResources: async () => [],
       hasEngineFirewallRules: async () => true,
     },
-    volumeStore: { findPoolFault: async () => undefined },
+    volumeStore: { findPoolFault: async () => undefined, takeStuckVolume: () => undefined },
     engineFailures: { read: async () => undefined, write: async () => undefined },
     enginePath: () => '/var/lib/docker',
     missingMounts: async () => [],

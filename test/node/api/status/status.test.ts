@@ -217,7 +217,7 @@ t.test('the message of an event is hidden unless its kind is known to be public'
   const unknownKinds = ['unit.of-a-newer-release', 'machine', 'constructor']
   const detailedKinds = [
     'container.stuck',
-    'engine.deadlocked',
+    'engine.needs-restart',
     'machine.condition',
     'machine.disk',
     'machine.power-off-failed',

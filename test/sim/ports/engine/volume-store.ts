@@ -34,6 +34,7 @@ export function noVolumeStore(): VolumeStore {
   return {
     list: async () => ({ trees: [], snapshots: [], aside: [] }),
     findPoolFault: async () => undefined,
+    takeStuckVolume: () => undefined,
     reserve: refuse,
     describe: refuse,
     readVolume: refuse,
@@ -161,6 +162,10 @@ export class SimulatedVolumeStore implements VolumeStore {
   async findPoolFault(): Promise<PoolFault | undefined> {
     if (this.#tools.testWriteMs > 0) await this.#wait(0, this.#tools.testWriteMs)
     return this.#disk.isPoolReadOnly ? 'MountedReadOnly' : undefined
+  }
+
+  takeStuckVolume(): undefined {
+    return undefined
   }
 
   async describe(volume: string, measures: boolean): Promise<VolumeDescription | undefined> {

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { deadlockMs, restartEveryMs } from '../../../../src/node/agent/engine/deadlock.ts'
+import { deadlockMs, restartEveryMs } from '../../../../src/node/agent/engine/restarts.ts'
 import { AgentFixture, type AgentFixtureOptions, sleepUnitLines } from '../fixture.ts'
 
 /** The time that the agent's probes need to detect a hang. */
@@ -92,8 +92,33 @@ t.test('without live-restore, a deadlock causes one event, but no engine restart
   const before = fixture.engine.running
   fixture.engine.hang('deadlock')
   await fixture.time.runFor(2 * restartEveryMs)
-  const events = await eventsOf('engine.deadlocked')
+  const events = await eventsOf('engine.needs-restart')
   t.equal(events.length, 1)
   t.match(events[0], /was not restarted: without live-restore, .* Next: drain the machine/)
   t.same(fixture.engine.running, before)
+})
+
+t.test('each stuck volume causes one restart in ten minutes', async (t) => {
+  let stuck: string | undefined
+  const { fixture, eventsOf } = await machineWithUnit({
+    volumeStore: { takeStuckVolume: () => stuck },
+  })
+  const before = fixture.engine.running
+  for (stuck of ['first', 'second', 'first']) await fixture.time.runFor(2 * detectionMs)
+  stuck = undefined
+  await fixture.time.runFor(2 * restartEveryMs)
+  const events = await eventsOf('engine.restarted')
+  t.same(events.map((message) => /first|second/.exec(message)?.[0]).toSorted(), ['first', 'second'])
+  t.same(fixture.engine.running, before)
+})
+
+t.test('a stuck volume without live-restore causes one event with the reason', async (t) => {
+  const { fixture, eventsOf } = await machineWithUnit({
+    liveRestore: false,
+    volumeStore: { takeStuckVolume: () => 'data' },
+  })
+  await fixture.time.runFor(3 * restartEveryMs)
+  const events = await eventsOf('engine.needs-restart')
+  t.equal(events.length, 1)
+  t.match(events[0], /volume data.*without live-restore/)
 })
