@@ -17,6 +17,7 @@ import { SimulatedEngine } from '../sim/ports/engine/engine.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
 import { rackRegistry, serveImages } from '../support/rack-registry.ts'
 import { containersContract } from './containers.ts'
+import { buildsImages } from './builds.ts'
 import { imageStoreContract } from './image-store.ts'
 
 t.setTimeout(240_000)
@@ -194,6 +195,7 @@ await t.test('a real Docker engine', async (t) => {
       },
     })
   })
+  await t.test('builds images', (t) => buildsImages(t, socketPath))
   await t.test('creates a symlink in a container, and reports its ports', (t) =>
     linksSocket(t, socketPath),
   )

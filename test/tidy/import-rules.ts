@@ -76,6 +76,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       '@peculiar/x509',
       'asn1js',
       'tar-stream',
+      '@bufbuild/protobuf',
       '@balena/dockerignore',
     ],
     types: ['node/api'],

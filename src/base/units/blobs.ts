@@ -88,8 +88,6 @@ export type BlobSource =
       readonly kind: 'build'
       readonly path: string
       readonly dockerfile: string
-      /** The file from which `dockerfile` was read, if any. */
-      readonly dockerfilePath?: string
       readonly ignore: string
     }
 
@@ -100,8 +98,8 @@ export type BlobSource =
  */
 export const mountEntries = { origin: 'origin', content: 'content' } as const
 /**
- * The name under which the archive of a build gets a Dockerfile that the context lacks. `COPY .` copies it too: BuildKit
- * does not apply `.dockerignore` to an archive (`findings/buildkit-ignores-dockerignore-in-an-archive.sh`).
+ * The first entry in the archive of a build, which is not part of the context. The context's files, directories and
+ * symbolic links follow. Each directory comes right before its entries, which are sorted by the bytes of their names.
  */
 export const dockerfileEntry = '.jangada.Dockerfile'
 /** The maximum number of files, directories and links in the archive of a mount or a build. */

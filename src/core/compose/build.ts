@@ -96,8 +96,7 @@ function readBuild(
     const bytes = computer.read(file)
     return bytes && decodeFile(bytes, locationOfFile(computer, file), report)
   }
-  const inline = build.get('dockerfile_inline').text()
-  const dockerfile = inline ?? readText(dockerfilePath)
+  const dockerfile = build.get('dockerfile_inline').text() ?? readText(dockerfilePath)
   const args = Object.fromEntries(
     build
       .get('args')
@@ -124,13 +123,7 @@ function readBuild(
   warnAboutBuiltBaseImages(root, service, baseImages)
   return {
     service,
-    context: {
-      kind: 'build',
-      path,
-      dockerfile,
-      ignore,
-      ...(inline === undefined && { dockerfilePath }),
-    },
+    context: { kind: 'build', path, dockerfile, ignore },
     args,
     baseImages,
     ...settings,

@@ -4,7 +4,6 @@ import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import type Docker from 'dockerode'
 import { extract, type Pack, pack } from 'tar-stream'
-import { dockerfileEntry } from '../../base/units/blobs.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
 import { BuildProgress } from './buildkit-progress.ts'
@@ -134,19 +133,29 @@ function imageOf(manifest: string): ArchivedImage {
 const notOneImageError = (): JangadaError =>
   new JangadaError('JGD_IMAGE_PULL', 'this is not the archive of one image')
 
-/**
- * BuildKit normally talks back to its client over gRPC, for files and for registry logins. This function opens no such
- * session. BuildKit needs none if the context is an archive and the base images are present.
- */
 async function* build(
   connection: DockerConnection,
   context: AsyncIterable<Uint8Array>,
-  { dockerfile = dockerfileEntry, args, labels, target, usesCache }: BuildOptions,
+  options: BuildOptions,
+  signal: AbortSignal,
+): AsyncGenerator<string, string> {
+  // Most nodes never build, and need not load HTTP/2.
+  const { withBuildSession } = await import('./buildkit-session.ts')
+  return yield* withBuildSession(connection, context, signal, (session) =>
+    buildInSession(connection, session, options, signal),
+  )
+}
+
+async function* buildInSession(
+  connection: DockerConnection,
+  session: string,
+  { args, labels, target, usesCache }: BuildOptions,
   signal: AbortSignal,
 ): AsyncGenerator<string, string> {
   const options = {
     version: '2',
-    dockerfile,
+    remote: 'client-session',
+    session,
     buildargs: JSON.stringify(args),
     labels: JSON.stringify(labels),
     target,
@@ -154,11 +163,11 @@ async function* build(
   }
   const progress = new BuildProgress()
   let imageId: string | undefined
-  for await (const { id, aux, error } of upload(
-    connection,
-    { path: '/build?', options, signal },
-    context,
-  )) {
+  // dockerode would repeat the options as the body, and the engine holds its output back while a body is unread.
+  const file = Buffer.alloc(0)
+  const request = { method: 'POST', path: '/build?', options, file, abortSignal: signal }
+  const response = await connection.call((docker) => openStream(docker, request))
+  for await (const { id, aux, error } of jsonLines(response) as AsyncIterable<EngineMessage>) {
     if (error !== undefined) throw new JangadaError('JGD_BUILD_FAILED', error)
     if (typeof aux === 'string') yield* progress.linesOf(Buffer.from(aux, 'base64'))
     else if (id === 'moby.image.id') imageId = aux?.ID

@@ -83,7 +83,6 @@ async function packBlob(source: BlobSource): Promise<PackedBlob> {
   })
   return {
     bytes: entries.reduce((sum, { header }) => sum + (header.size ?? 0), 0),
-    dockerfile: findDockerfile(source, entries)?.header.name,
     archive: () => archiveOf(entries),
     digest: async () => {
       const digest = newSha256()
@@ -91,11 +90,6 @@ async function packBlob(source: BlobSource): Promise<PackedBlob> {
       return digest.digestHex()
     },
   }
-}
-
-function findDockerfile(source: BlobSource, entries: readonly Entry[]): Entry | undefined {
-  if (source.kind !== 'build' || source.dockerfilePath === undefined) return undefined
-  return entries.find(({ content }) => content === source.dockerfilePath)
 }
 
 function textEntry(name: string, text: string, fields: Partial<Header> = {}): Entry {
@@ -116,7 +110,6 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
     })
     // As in Docker, root owns the files of a build.
     const files = found.map((each) => ({ ...each, header: { ...each.header, uid: 0, gid: 0 } }))
-    if (findDockerfile(source, files) !== undefined) return files
     return [textEntry(dockerfileEntry, source.dockerfile), ...files]
   }
   const origin = textEntry(mountEntries.origin, source.origin)
@@ -148,21 +141,22 @@ function createExceptionMatcher(ignore: string): (directory: string) => boolean 
   return (directory) => exceptions.some((parts) => mayMatchBelow(parts, directory.split('/')))
 }
 
-/** Adds the entries below `directory`, sorted by name. Sockets, pipes and devices are left out. */
+/** Adds the entries below `directory`, sorted by the bytes of their names. Sockets, pipes and devices are left out. */
 async function addDirectory(
   entries: Entry[],
   directory: string,
   prefix: string,
   ignore: Readonly<Record<'isIgnored' | 'hasException', (name: string) => boolean>>,
 ): Promise<void> {
-  for (const child of (await readdir(directory)).toSorted()) {
+  for (const child of (await readdir(directory)).toSorted(byBytes)) {
     const file = path.join(directory, child)
     const name = `${prefix}${child}`
     const isIgnored = ignore.isIgnored(name)
     if (isIgnored && !ignore.hasException(name)) continue
     const status = await lstat(file)
     const isPackable = status.isFile() || status.isDirectory() || status.isSymbolicLink()
-    if (isPackable && !isIgnored) entries.push(await entryOf(file, name, status))
+    const countBefore = entries.length
+    if (isPackable) entries.push(await entryOf(file, name, status))
     if (entries.length > blobEntriesMax) {
       throw new JangadaError(
         'JGD_TOO_LARGE',
@@ -170,8 +164,12 @@ async function addDirectory(
       )
     }
     if (status.isDirectory()) await addDirectory(entries, file, `${name}/`, ignore)
+    // An ignored directory stays only as the parent of an exception.
+    if (isIgnored && entries.length === countBefore + 1) entries.pop()
   }
 }
+
+const byBytes = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b))
 
 async function entryOf(file: string, name: string, status: Stats): Promise<Entry> {
   const header = { name, mode: status.mode & 0o777, uid: status.uid, gid: status.gid }

@@ -108,7 +108,7 @@ export class EngineVolumes {
       if (movesData && error instanceof EngineRefusal) await move(place, data)
       if (!(error instanceof EngineRefusal) || !error.message.includes('has active mounts'))
         throw error
-      // Docker 20.10.24 miscounts the mounts of a pooled volume whose container has outlived a restart of the engine.
+      // See `findings/docker-keeps-a-volume-after-live-restore.sh`.
       this.#stuck = name
       const message = `the engine counts a mount of volume ${name}, which no container uses. If this lasts, run "systemctl restart docker" on its machine`
       throw new JangadaError('JGD_CONFLICT', message, { cause: error })

@@ -24,7 +24,7 @@ export interface BlobDirectories {
 export interface ImageArchives {
   /**
    * Builds an image without a name, with BuildKit. Yields lines of output, and returns the image's id. The base images
-   * must be present. Throws JGD_BUILD_FAILED.
+   * must be present. `context` is a tar archive: see `dockerfileEntry`. Throws JGD_BUILD_FAILED, and the errors of `context`.
    */
   build(
     context: AsyncIterable<Uint8Array>,
@@ -46,8 +46,6 @@ export interface ImageArchives {
 }
 
 export interface BuildOptions {
-  /** The name of the Dockerfile in the archive. By default, `dockerfileEntry`. */
-  readonly dockerfile?: string
   readonly args: Readonly<Record<string, string>>
   readonly labels: Readonly<Record<string, string>>
   /** The stage to build. Empty means the last stage. */
@@ -66,8 +64,6 @@ export interface ProjectFiles extends LocalComputer {
 export interface PackedBlob {
   /** The total size of the files. */
   readonly bytes: number
-  /** The name of a build's Dockerfile in the archive, if it is a file of the context. */
-  readonly dockerfile: string | undefined
   /**
    * The same files give the same archive, regardless of their timestamps. Throws JGD_USAGE when a file cannot be
    * read.

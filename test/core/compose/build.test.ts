@@ -25,7 +25,6 @@ COPY --from=busybox /bin/sh /sh`
       kind: 'build',
       path: '/home/ana/shop/app',
       dockerfile,
-      dockerfilePath: '/home/ana/shop/app/Dockerfile',
       ignore: '*.log',
     },
     args: { NODE: '22', FROM_SHELL: 'a' },

@@ -53,28 +53,12 @@ t.test('a build excludes the files that match .dockerignore', async (t) => {
     ['*.log', 'dist dist/app dist/app/b.log dist/map main'],
     ['# note\n**/*.log\n/dist/map', 'dist dist/app main'],
     ['*\n!main', 'main'],
-    ['*\n!dist/app', 'dist/app dist/app/b.log'],
-    ['*\n!*/map', 'dist/map'],
-    ['*\n!**/b.log', 'dist/app/b.log'],
+    ['*\n!dist/app', 'dist dist/app dist/app/b.log'],
+    ['*\n!*/map', 'dist dist/map'],
+    ['*\n!**/b.log', 'dist dist/app dist/app/b.log'],
   ] as const) {
     const found = await namesIn({ kind: 'build', path: top, dockerfile: 'FROM a', ignore })
     t.equal(found.join(' '), `${dockerfileEntry} ${names}`, ignore)
-  }
-})
-
-t.test('a build gets a second Dockerfile only if its context has none', async (t) => {
-  const top = t.testdir({ app: { ci: { Production: 'FROM a' }, main: '' }, Outside: 'FROM a' })
-  const context = path.join(top, 'app')
-  for (const [file, ignore, name, names] of [
-    ['app/ci/Production', '', 'ci/Production', ['ci', 'ci/Production', 'main']],
-    ['app/ci/Production', 'ci', dockerfileEntry, [dockerfileEntry, 'main']],
-    ['Outside', 'ci', dockerfileEntry, [dockerfileEntry, 'main']],
-  ] as const) {
-    const dockerfilePath = path.join(top, file)
-    const dockerfile = 'FROM a'
-    const source = { kind: 'build', path: context, dockerfile, dockerfilePath, ignore } as const
-    t.same(await namesIn(source), names)
-    t.equal((await files.pack(source)).dockerfile ?? dockerfileEntry, name)
   }
 })
 

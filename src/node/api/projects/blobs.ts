@@ -23,13 +23,8 @@ import { jsonLines } from '../responses.ts'
 const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })
 const buildSchema = Type.Object({
   context: Type.With(digestSchema, {
-    description: 'The blob with the files of the build, as a tar archive.',
+    description: `The blob with a tar archive: the Dockerfile as ${dockerfileEntry}, then the context, in the order of tar --sort=name.`,
   }),
-  dockerfile: Type.Optional(
-    Type.With(text, {
-      description: `The name of the Dockerfile in the archive. By default, ${dockerfileEntry}.`,
-    }),
-  ),
   args: texts,
   labels: texts,
   target: text,

@@ -253,15 +253,14 @@ async function build(
   }
   const blob = await files.pack(source satisfies BlobSource)
   const context = await blob.digest()
-  const { dockerfile } = blob
   const { args, labels, target } = settings
-  const inputs = toHex(sha1(utf8(JSON.stringify([context, dockerfile, args, labels, target]))))
+  const inputs = toHex(sha1(utf8(JSON.stringify([context, args, labels, target]))))
   const earlier = reusable.find((each) => each.inputs === inputs)
   if (earlier !== undefined && (await hasBlob(options, blobOfImage(earlier.image) ?? '')))
     return earlier
   await upload(blob, context, `the build context of ${service}`, options)
   progress(`Building ${service}`)
-  const request = { ...settings, context, ...(dockerfile !== undefined && { dockerfile }) }
+  const request = { ...settings, context }
   for await (const line of jsonLines<BuildLine>(await node.buildImage(request))) {
     if ('output' in line) progress(`  ${line.output}`)
     else if ('error' in line)

@@ -833,15 +833,10 @@ export interface BootsResponse {
 
 export interface BuildImageRequest {
   /**
-   * The blob with the files of the build, as a tar archive.
+   * The blob with a tar archive: the Dockerfile as .jangada.Dockerfile, then the context, in the order of tar --sort=name.
    * @pattern ^[0-9a-f]{64}$
    */
   context: string
-  /**
-   * The name of the Dockerfile in the archive. By default, .jangada.Dockerfile.
-   * @maxLength 1024
-   */
-  dockerfile?: string
   args: Record<string, string>
   labels: Record<string, string>
   /** @maxLength 1024 */

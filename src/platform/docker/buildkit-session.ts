@@ -1,0 +1,289 @@
+/**
+ * Gives BuildKit the Dockerfile and the context of one build. Only a session can keep the two apart: `COPY .` would copy
+ * a Dockerfile that comes in an archive (`findings/buildkit-ignores-dockerignore-in-an-archive.sh`).
+ *
+ * In a session, the engine calls its client with gRPC. The calls are those of moby/buildkit (`session/filesync`), and the
+ * packets those of tonistiigi/fsutil (`types/wire.proto`). Tried with Docker 20.10, 26.1 and 28.5.
+ */
+import { randomUUID } from 'node:crypto'
+import {
+  type IncomingHttpHeaders,
+  performServerHandshake,
+  type ServerHttp2Stream,
+} from 'node:http2'
+import { type Duplex, Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
+import { extract, type Header } from 'tar-stream'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import {
+  encodeGrpcMessage,
+  grpcCodes,
+  grpcFrame,
+  GrpcFrameReader,
+} from '../../base/protocols/grpc.ts'
+import { blobEntriesMax, dockerfileEntry } from '../../base/units/blobs.ts'
+import type { DockerConnection } from './connection.ts'
+
+const healthCall = '/grpc.health.v1.Health/Check'
+const copyCall = '/moby.filesync.v1.FileSync/DiffCopy'
+/** A `HealthCheckResponse` with the status `SERVING`. */
+const serving = Uint8Array.of(0x08, 1)
+
+const packetTypes = { stat: 0, request: 1, data: 2, finish: 3 } as const
+const packetFields = { type: 1, stat: 2, id: 3, data: 4 } as const
+const statFields = { path: 1, mode: 2, size: 5, linkName: 7 } as const
+/** The bits of Go's `fs.FileMode`. */
+const typeBits: Partial<Record<string, number>> = { file: 0, directory: 2 ** 31, symlink: 2 ** 27 }
+
+const dockerfileBytesMax = 2 ** 20
+const packetBytesMax = 2 ** 20
+/** BuildKit asks for each file's content. So that these round trips overlap, some small files wait in memory. */
+const smallFiles = { bytesMax: 65_536, countMax: 128 }
+
+type Chunks = AsyncIterable<Uint8Array>
+
+interface ContextFile {
+  readonly header: Pick<Header, 'name' | 'type' | 'mode' | 'size' | 'linkname'>
+  readonly content: Chunks
+}
+
+/**
+ * Runs `build` with the id of a session, in which the Dockerfile is named `Dockerfile`. `archive` is as in
+ * `ImageArchives.build`. Throws the errors of `archive`, else those of `build`, else JGD_BUILD_FAILED for a malformed archive.
+ */
+export async function* withBuildSession<Line, Result>(
+  connection: DockerConnection,
+  archive: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+  build: (session: string) => AsyncGenerator<Line, Result>,
+): AsyncGenerator<Line, Result> {
+  const failure = new AbortController()
+  const files = filesOf(reportingErrors(archive, failure))
+  let socket: Duplex | undefined
+  try {
+    const dockerfile = await readDockerfile(files)
+    const id = randomUUID()
+    socket = await connect(connection, id, signal)
+    serveSession(socket, dockerfile, files)
+    const result = yield* build(id)
+    // A damaged archive shows only at its end, and a build may not have asked for its context.
+    while ((await files.next()).done !== true) signal.throwIfAborted()
+    return result
+  } catch (error) {
+    throw failure.signal.reason ?? error
+  } finally {
+    socket?.destroy()
+    files.return(undefined).catch(ignoreError)
+  }
+}
+
+async function* reportingErrors(archive: Chunks, failure: AbortController): Chunks {
+  try {
+    yield* archive
+  } catch (error) {
+    failure.abort(error)
+    throw error
+  }
+}
+
+function serveSession(socket: Duplex, dockerfile: Buffer, files: AsyncIterable<ContextFile>): void {
+  let isContextSent = false
+  const serve = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
+    if (headers[':path'] === healthCall) return send(stream, serving)
+    if (headers['dir-name'] === 'dockerfile') {
+      const header = { name: 'Dockerfile', type: 'file', mode: 0o644, linkname: null } as const
+      const content = Readable.from([dockerfile])
+      return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }])
+    }
+    // The archive has no ignored files, so BuildKit needs no patterns.
+    if (headers['followpaths'] === '.dockerignore') return copyFiles(stream, [])
+    // The archive can be read only once.
+    if (isContextSent) throw new Error('the context has already been sent')
+    isContextSent = true
+    return copyFiles(stream, files)
+  }
+  const session = performServerHandshake(socket)
+  session.on('error', ignoreError)
+  session.on('stream', (stream, headers) => void answer(stream, headers, serve))
+}
+
+/** The build reports a broken session. */
+const ignoreError = (): void => undefined
+
+/** A new shared key keeps BuildKit from reusing files of an earlier session that have the same size and time. */
+function connect(connection: DockerConnection, id: string, signal: AbortSignal): Promise<Duplex> {
+  const request = {
+    method: 'POST',
+    path: '/session',
+    hijack: true,
+    // Without a body, dockerode would send the end of a chunked one into the session.
+    file: Buffer.alloc(0),
+    headers: {
+      Upgrade: 'h2c',
+      'X-Docker-Expose-Session-Uuid': id,
+      'X-Docker-Expose-Session-Sharedkey': id,
+      'X-Docker-Expose-Session-Grpc-Method': copyCall,
+    },
+    statusCodes: { 200: true },
+    abortSignal: signal,
+  }
+  return connection.call(
+    (docker) =>
+      new Promise((resolve, reject) => {
+        docker.modem.dial(request, (error, socket) =>
+          error ? reject(error) : resolve(socket as Duplex),
+        )
+      }),
+  )
+}
+
+const malformedError = (problem: string): JangadaError =>
+  new JangadaError('JGD_BUILD_FAILED', `the archive of the build ${problem}`)
+
+/** Skips the content that the caller has not read. Throws JGD_BUILD_FAILED, also for an error of `archive`. */
+async function* filesOf(archive: Chunks): AsyncGenerator<ContextFile> {
+  const input = extract()
+  const reading = pipeline(archive, input)
+  reading.catch(ignoreError)
+  let count = 0
+  try {
+    for await (const entry of input) {
+      const { header } = entry
+      if (typeBits[header.type] === undefined) throw new Error(`${header.name} is a ${header.type}`)
+      if (count++ > blobEntriesMax) throw new Error('it has too many files')
+      yield { header, content: entry }
+      entry.resume()
+    }
+    await reading
+  } catch (error) {
+    throw malformedError(`is invalid: ${describeError(error)}`)
+  }
+}
+
+async function readDockerfile(files: AsyncIterator<ContextFile>): Promise<Buffer> {
+  const first = await files.next()
+  if (first.done === true || first.value.header.name !== dockerfileEntry)
+    throw malformedError(`does not begin with ${dockerfileEntry}`)
+  if (first.value.header.size > dockerfileBytesMax)
+    throw malformedError(`has a Dockerfile of more than ${dockerfileBytesMax} bytes`)
+  return buffer(first.value.content)
+}
+
+/** Never rejects. */
+async function answer(
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  serve: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => Promise<void>,
+): Promise<void> {
+  stream.on('error', ignoreError)
+  if (stream.destroyed) return
+  stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true })
+  // BuildKit also asks for logins, and goes on without.
+  let status: Record<string, string | number> = { 'grpc-status': grpcCodes.unimplemented }
+  if (headers[':path'] === healthCall || headers[':path'] === copyCall)
+    status = await serve(stream, headers).then(
+      () => ({ 'grpc-status': grpcCodes.ok }),
+      (error: unknown) => ({
+        'grpc-status': grpcCodes.internal,
+        'grpc-message': encodeGrpcMessage(describeError(error)),
+      }),
+    )
+  stream.once('wantTrailers', () => stream.sendTrailers(status))
+  stream.resume().end()
+}
+
+/** Resolves when the message has left, and rejects if the stream is closed. */
+const send = (stream: ServerHttp2Stream, message: Uint8Array): Promise<void> =>
+  new Promise((resolve, reject) => {
+    stream.write(grpcFrame(message), (error) => (error ? reject(error) : resolve()))
+  })
+
+/** Announces each file, and sends its content when BuildKit asks for it. A file's id is its position. */
+async function copyFiles(
+  stream: ServerHttp2Stream,
+  files: AsyncIterable<ContextFile> | Iterable<ContextFile>,
+): Promise<void> {
+  /** Each file that BuildKit has yet to ask for. */
+  const requests = new Map<number, () => void>()
+  const finished = readRequests(stream, requests)
+  // Then `send` rejects.
+  stream.once('close', () => requests.forEach((resolve) => resolve()))
+  const sendContent = async (id: number, content: Chunks | Uint8Array[]): Promise<void> => {
+    if (!stream.destroyed) await new Promise<void>((resolve) => requests.set(id, resolve))
+    for await (const chunk of content)
+      if (chunk.length > 0) await send(stream, dataPacket(id, chunk))
+    await send(stream, dataPacket(id, new Uint8Array()))
+  }
+  const waiting: Promise<void>[] = []
+  let id = -1
+  for await (const { header, content } of files) {
+    id += 1
+    const isSmall = header.size <= smallFiles.bytesMax
+    const chunks = isSmall ? [await buffer(content)] : content
+    const sent = Promise.all([
+      send(stream, statPacket(header)),
+      header.type === 'file' && sendContent(id, chunks),
+    ]).then(() => undefined)
+    sent.catch(ignoreError)
+    waiting.push(sent)
+    if (!isSmall) await sent
+    if (waiting.length > smallFiles.countMax) await waiting.shift()
+  }
+  await send(stream, packet(packetTypes.stat).finish())
+  await finished
+  await send(stream, packet(packetTypes.finish).finish())
+}
+
+/** Resolves when BuildKit has all files, or the stream has closed. */
+function readRequests(stream: ServerHttp2Stream, requests: Map<number, () => void>): Promise<void> {
+  const frames = new GrpcFrameReader(packetBytesMax)
+  return new Promise((resolve) => {
+    stream.once('close', resolve)
+    stream.on('data', (chunk: Buffer) => {
+      try {
+        for (const { type, id } of frames.read(chunk).map(parsePacket)) {
+          if (type === packetTypes.finish) resolve()
+          if (type !== packetTypes.request) continue
+          requests.get(id)?.()
+          requests.delete(id)
+        }
+      } catch (error) {
+        stream.destroy(error as Error)
+      }
+    })
+  })
+}
+
+function parsePacket(message: Uint8Array): { type: number; id: number } {
+  const parsed = { type: 0, id: 0 }
+  const reader = new BinaryReader(message)
+  while (reader.pos < reader.len) {
+    const [field, wireType] = reader.tag()
+    if (field === packetFields.type) parsed.type = reader.uint32()
+    else if (field === packetFields.id) parsed.id = reader.uint32()
+    else reader.skip(wireType)
+  }
+  return parsed
+}
+
+const packet = (type: number): BinaryWriter =>
+  new BinaryWriter().tag(packetFields.type, WireType.Varint).uint32(type)
+
+/** Root owns the file, and its time is 1970. */
+function statPacket({ name, type, mode, size, linkname }: ContextFile['header']): Uint8Array {
+  const writer = packet(packetTypes.stat).tag(packetFields.stat, WireType.LengthDelimited).fork()
+  writer.tag(statFields.path, WireType.LengthDelimited).string(name.replace(/\/$/, ''))
+  writer.tag(statFields.mode, WireType.Varint).uint32((typeBits[type] ?? 0) + (mode & 0o777))
+  writer.tag(statFields.size, WireType.Varint).int64(size)
+  if (type === 'symlink')
+    writer.tag(statFields.linkName, WireType.LengthDelimited).string(linkname ?? '')
+  return writer.join().finish()
+}
+
+/** Empty `data` ends the file. */
+function dataPacket(id: number, data: Uint8Array): Uint8Array {
+  const writer = packet(packetTypes.data).tag(packetFields.id, WireType.Varint).uint32(id)
+  return writer.tag(packetFields.data, WireType.LengthDelimited).bytes(data).finish()
+}
