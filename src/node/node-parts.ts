@@ -398,6 +398,7 @@ function createBuilds({ engine, agentPorts }: PartContext, blobs: Blobs, agent: 
     images: {
       imageId: (reference) => containers.imageId(reference),
       removeImage: (id, names) => containers.removeImage(id, names),
+      diskSpace: () => containers.diskSpace(),
       // The agent later removes only images that it has pulled itself.
       pull: (...args) => agent.pullImage(...args),
     },

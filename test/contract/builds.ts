@@ -2,6 +2,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { chmodSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import Docker from 'dockerode'
 import type { Test } from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
 import { dockerfileEntry } from '../../src/base/units/blobs.ts'
@@ -13,24 +14,31 @@ import { tarOf } from '../platform/files/tar-archives.ts'
 const from = 'FROM busybox:jangada\n'
 const failed = { code: 'JGD_BUILD_FAILED' }
 
-export async function buildsImages(t: Test, socketPath: string): Promise<void> {
-  const archives = dockerArchives(new DockerConnection({ socketPath }))
-  /** Resolves with the output. */
-  const build = async (
-    context: AsyncIterable<Uint8Array>,
-    signal = new AbortController().signal,
-  ) => {
+const large = randomBytes(5_000_000)
+const many = Array.from({ length: 200 }, (_, index) => String(index))
+
+const archivesOf = (socketPath: string) => dockerArchives(new DockerConnection({ socketPath }))
+
+/** The function resolves with the output. */
+const builderOn =
+  (socketPath: string) =>
+  async (context: AsyncIterable<Uint8Array>, signal = new AbortController().signal) => {
     const options = { args: {}, labels: {}, target: '', usesCache: true }
-    return (await Array.fromAsync(archives.build(context, options, signal))).join('\n')
+    let output = ''
+    for await (const line of archivesOf(socketPath).build(context, options, signal))
+      output += `${line}\n`
+    return output
   }
-  const large = randomBytes(5_000_000)
+
+export async function buildsImages(t: Test, socketPath: string): Promise<void> {
+  const build = builderOn(socketPath)
   const top = t.testdir({
     Dockerfile: 'ignored',
     a: { empty: '', link: t.fixture('symlink', '../a.sh') },
     'a.sh': 'one',
     dist: { app: 'kept', map: 'ignored' },
     large,
-    many: Object.fromEntries(Array.from({ length: 200 }, (_, n) => [`${n}`, `${n}\n`])),
+    many: Object.fromEntries(many.map((name) => [name, `${name}\n`])),
   })
   chmodSync(path.join(top, 'a.sh'), 0o750)
   const archiveFor = async (steps: string) => {
@@ -58,7 +66,32 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   t.notMatch(await build(await archiveFor(steps)), 'lines 200', 'the cache is used')
   writeFileSync(path.join(top, 'a.sh'), 'two')
   t.match(await build(await archiveFor(steps)), 'mode 750 0 two', 'a change of the same size')
+  // Longer than BuildKit waits for the answer to a health check.
+  const late = await archiveFor('RUN sleep 12\nCOPY a.sh /\nRUN echo late $(cat /a.sh)')
+  t.match(await build(late), 'late two')
+  await t.test('fails', (t) => failsToBuild(t, socketPath, archiveFor))
+  await t.test('prunes its cache', (t) => prunesCache(t, socketPath))
+}
 
+async function prunesCache(t: Test, socketPath: string): Promise<void> {
+  const docker = new Docker({ socketPath })
+  const cacheBytes = async (): Promise<number> => {
+    const { BuildCache } = (await docker.df()) as { BuildCache: { Size: number }[] | null }
+    return (BuildCache ?? []).reduce((sum, { Size }) => sum + Size, 0)
+  }
+  const before = await cacheBytes()
+  await archivesOf(socketPath).pruneBuildCache(2 * before)
+  t.ok((await cacheBytes()) > before / 2, 'a cache within its limit stays')
+  await archivesOf(socketPath).pruneBuildCache(1)
+  t.ok((await cacheBytes()) < before / 2, 'a larger one shrinks')
+}
+
+async function failsToBuild(
+  t: Test,
+  socketPath: string,
+  archiveFor: (steps: string) => Promise<AsyncIterable<Uint8Array>>,
+): Promise<void> {
+  const build = builderOn(socketPath)
   for (const step of ['COPY . /app', 'RUN true']) {
     const damaged = async function* () {
       yield* await archiveFor(step)
@@ -71,17 +104,17 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   await t.rejects(build(tarOf({ name: 'other' })), failed)
   const dockerfile = { name: dockerfileEntry, text: `${from}COPY . /app` }
   await t.rejects(build(tarOf(dockerfile, { name: 'pipe', type: 'fifo' })), failed)
+  const tooLong = { name: 'a'.repeat(300), text: 'a' }
+  await t.rejects(build(tarOf(dockerfile, tooLong)), { ...failed, message: /too long/ })
 
   const abort = new AbortController()
   const aborting = async function* () {
     let bytes = 0
     for await (const chunk of await archiveFor('COPY . /other')) {
-      if ((bytes += chunk.length) > large.length / 2) abort.abort()
+      bytes += chunk.length
+      if (bytes > large.length / 2) abort.abort()
       yield chunk
     }
   }
   await t.rejects(build(aborting(), abort.signal), 'an abort during the transfer ends the build')
-  // Longer than BuildKit waits for the answer to a health check.
-  const late = await archiveFor('RUN sleep 12\nCOPY a.sh /\nRUN echo late $(cat /a.sh)')
-  t.match(await build(late), 'late two')
 }

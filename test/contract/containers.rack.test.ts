@@ -20,7 +20,7 @@ import { containersContract } from './containers.ts'
 import { buildsImages } from './builds.ts'
 import { imageStoreContract } from './image-store.ts'
 
-t.setTimeout(240_000)
+t.setTimeout(360_000)
 /** A long timeout for a busy engine: unlike the agent, the contract tests do not retry requests. */
 const readTimeoutMs = 60_000
 

@@ -7,6 +7,8 @@ import type { Blobs } from './blobs.ts'
 
 /** Kept low because builds compete for CPU with the local member and with units. */
 const buildsMax = 2
+/** The part of the engine's disk that the build cache keeps. Debian 12's engine never prunes it by itself. */
+const cacheShare = 0.1
 const pullLimits: PullLimits = {
   totalMs: 3_600_000,
   registryResponseMs: 90_000,
@@ -35,8 +37,8 @@ export interface BuildsOptions {
   /** That of this machine. */
   readonly architecture: Architecture
   readonly blobs: Pick<Blobs, 'read' | 'receive'>
-  readonly archives: Pick<ImageArchives, 'build' | 'save'>
-  readonly images: Pick<Images, 'imageId' | 'pull' | 'removeImage'>
+  readonly archives: Pick<ImageArchives, 'build' | 'save' | 'pruneBuildCache'>
+  readonly images: Pick<Images, 'imageId' | 'pull' | 'removeImage' | 'diskSpace'>
 }
 
 export class Builds {
@@ -81,7 +83,14 @@ export class Builds {
       }
     } finally {
       this.#runningCount -= 1
+      // The next build tries again.
+      this.#pruneCache().catch(() => undefined)
     }
+  }
+
+  async #pruneCache(): Promise<void> {
+    const { archives, images } = this.#options
+    await archives.pruneBuildCache((await images.diskSpace()).totalBytes * cacheShare)
   }
 
   /** Pulls a base image. Tolerates a failure, because the image may belong to a stage that is not built. */

@@ -23,6 +23,12 @@ interface EngineMessage {
 export function dockerArchives(connection: DockerConnection): ImageArchives {
   return {
     build: (context, options, signal) => build(connection, context, options, signal),
+    pruneBuildCache: async (keptBytes) => {
+      // dockerode's own method drops its options.
+      const options = { 'keep-storage': Math.ceil(keptBytes) }
+      const request = { method: 'POST', path: '/build/prune?', options }
+      await connection.change(async (docker) => text(await openStream(docker, request)))
+    },
     async *save(id, signal) {
       const request = { method: 'GET', path: `/images/${id}/get`, abortSignal: signal }
       yield* await connection.call((docker) => openStream(docker, request))

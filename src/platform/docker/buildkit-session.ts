@@ -11,7 +11,7 @@ import {
   performServerHandshake,
   type ServerHttp2Stream,
 } from 'node:http2'
-import { type Duplex, Readable } from 'node:stream'
+import { addAbortSignal, type Duplex, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
@@ -20,6 +20,7 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import {
   encodeGrpcMessage,
   grpcCodes,
+  GrpcError,
   grpcFrame,
   GrpcFrameReader,
 } from '../../base/protocols/grpc.ts'
@@ -31,7 +32,7 @@ const copyCall = '/moby.filesync.v1.FileSync/DiffCopy'
 /** A `HealthCheckResponse` with the status `SERVING`. */
 const serving = Uint8Array.of(0x08, 1)
 
-const packetTypes = { stat: 0, request: 1, data: 2, finish: 3 } as const
+const packetTypes = { stat: 0, request: 1, data: 2, finish: 3, error: 4 } as const
 const packetFields = { type: 1, stat: 2, id: 3, data: 4 } as const
 const statFields = { path: 1, mode: 2, size: 5, linkName: 7 } as const
 /** The bits of Go's `fs.FileMode`. */
@@ -65,7 +66,7 @@ export async function* withBuildSession<Line, Result>(
   try {
     const dockerfile = await readDockerfile(files)
     const id = randomUUID()
-    socket = await connect(connection, id, signal)
+    socket = addAbortSignal(signal, await connect(connection, id, signal))
     serveSession(socket, dockerfile, files)
     const result = yield* build(id)
     // A damaged archive shows only at its end, and a build may not have asked for its context.
@@ -92,8 +93,10 @@ function serveSession(socket: Duplex, dockerfile: Buffer, files: AsyncIterable<C
   let isContextSent = false
   const serve = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
     if (headers[':path'] === healthCall) return send(stream, serving)
+    // BuildKit also asks for logins, and goes on without.
+    if (headers[':path'] !== copyCall) throw new GrpcError(grpcCodes.unimplemented, 'unknown call')
     if (headers['dir-name'] === 'dockerfile') {
-      const header = { name: 'Dockerfile', type: 'file', mode: 0o644, linkname: null } as const
+      const header = { name: 'Dockerfile', type: 'file', mode: 0o644, linkname: '' } as const
       const content = Readable.from([dockerfile])
       return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }])
     }
@@ -104,9 +107,11 @@ function serveSession(socket: Duplex, dockerfile: Buffer, files: AsyncIterable<C
     isContextSent = true
     return copyFiles(stream, files)
   }
-  const session = performServerHandshake(socket)
+  // BuildKit sends a header for each path that the Dockerfile copies.
+  const session = performServerHandshake(socket, { maxHeaderListPairs: 10_000 })
+  socket.on('error', ignoreError)
   session.on('error', ignoreError)
-  session.on('stream', (stream, headers) => void answer(stream, headers, serve))
+  session.on('stream', (stream, headers) => void answer(stream, () => serve(stream, headers)))
 }
 
 /** The build reports a broken session. */
@@ -152,8 +157,9 @@ async function* filesOf(archive: Chunks): AsyncGenerator<ContextFile> {
     for await (const entry of input) {
       const { header } = entry
       if (typeBits[header.type] === undefined) throw new Error(`${header.name} is a ${header.type}`)
+      if (header.type !== 'file' && header.size > 0) throw new Error(`${header.name} has a size`)
       if (count++ > blobEntriesMax) throw new Error('it has too many files')
-      yield { header, content: entry }
+      yield { header, content: entry as Chunks }
       entry.resume()
     }
     await reading
@@ -172,24 +178,17 @@ async function readDockerfile(files: AsyncIterator<ContextFile>): Promise<Buffer
 }
 
 /** Never rejects. */
-async function answer(
-  stream: ServerHttp2Stream,
-  headers: IncomingHttpHeaders,
-  serve: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => Promise<void>,
-): Promise<void> {
+async function answer(stream: ServerHttp2Stream, serve: () => Promise<void>): Promise<void> {
   stream.on('error', ignoreError)
   if (stream.destroyed) return
   stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true })
-  // BuildKit also asks for logins, and goes on without.
-  let status: Record<string, string | number> = { 'grpc-status': grpcCodes.unimplemented }
-  if (headers[':path'] === healthCall || headers[':path'] === copyCall)
-    status = await serve(stream, headers).then(
-      () => ({ 'grpc-status': grpcCodes.ok }),
-      (error: unknown) => ({
-        'grpc-status': grpcCodes.internal,
-        'grpc-message': encodeGrpcMessage(describeError(error)),
-      }),
-    )
+  const status = await serve().then(
+    () => ({ 'grpc-status': grpcCodes.ok }),
+    (error: unknown) => ({
+      'grpc-status': error instanceof GrpcError ? error.code : grpcCodes.internal,
+      'grpc-message': encodeGrpcMessage(describeError(error)),
+    }),
+  )
   stream.once('wantTrailers', () => stream.sendTrailers(status))
   stream.resume().end()
 }
@@ -210,8 +209,15 @@ async function copyFiles(
   const finished = readRequests(stream, requests)
   // Then `send` rejects.
   stream.once('close', () => requests.forEach((resolve) => resolve()))
-  const sendContent = async (id: number, content: Chunks | Uint8Array[]): Promise<void> => {
-    if (!stream.destroyed) await new Promise<void>((resolve) => requests.set(id, resolve))
+  const sendFile = async (
+    id: number,
+    header: ContextFile['header'],
+    content: Chunks | Uint8Array[],
+  ) => {
+    if (header.type !== 'file') return send(stream, statPacket(header))
+    const requested = new Promise<void>((resolve) => requests.set(id, resolve))
+    await send(stream, statPacket(header))
+    await requested
     for await (const chunk of content)
       if (chunk.length > 0) await send(stream, dataPacket(id, chunk))
     await send(stream, dataPacket(id, new Uint8Array()))
@@ -221,11 +227,7 @@ async function copyFiles(
   for await (const { header, content } of files) {
     id += 1
     const isSmall = header.size <= smallFiles.bytesMax
-    const chunks = isSmall ? [await buffer(content)] : content
-    const sent = Promise.all([
-      send(stream, statPacket(header)),
-      header.type === 'file' && sendContent(id, chunks),
-    ]).then(() => undefined)
+    const sent = sendFile(id, header, isSmall ? [await buffer(content)] : content)
     sent.catch(ignoreError)
     waiting.push(sent)
     if (!isSmall) await sent
@@ -244,6 +246,8 @@ function readRequests(stream: ServerHttp2Stream, requests: Map<number, () => voi
     stream.on('data', (chunk: Buffer) => {
       try {
         for (const { type, id } of frames.read(chunk).map(parsePacket)) {
+          // BuildKit reports its error once the stream has ended.
+          if (type === packetTypes.error) throw new Error('BuildKit cannot store a file')
           if (type === packetTypes.finish) resolve()
           if (type !== packetTypes.request) continue
           requests.get(id)?.()
@@ -277,8 +281,7 @@ function statPacket({ name, type, mode, size, linkname }: ContextFile['header'])
   writer.tag(statFields.path, WireType.LengthDelimited).string(name.replace(/\/$/, ''))
   writer.tag(statFields.mode, WireType.Varint).uint32((typeBits[type] ?? 0) + (mode & 0o777))
   writer.tag(statFields.size, WireType.Varint).int64(size)
-  if (type === 'symlink')
-    writer.tag(statFields.linkName, WireType.LengthDelimited).string(linkname ?? '')
+  if (type === 'symlink') writer.tag(statFields.linkName, WireType.LengthDelimited).string(linkname)
   return writer.join().finish()
 }
 

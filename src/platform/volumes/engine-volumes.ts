@@ -103,6 +103,7 @@ export class EngineVolumes {
         .change((docker) => docker.getContainer(holderName(name)).remove())
         .catch(ifNotFound)
       await connection.change((docker) => docker.getVolume(name).remove()).catch(ifNotFound)
+      if (this.#stuck === name) this.#stuck = undefined
     } catch (error) {
       // Only after a refusal is it certain that the engine will not delete the directory.
       if (movesData && error instanceof EngineRefusal) await move(place, data)

@@ -31,6 +31,8 @@ export interface ImageArchives {
     options: BuildOptions,
     signal: AbortSignal,
   ): AsyncGenerator<string, string>
+  /** Deletes the least recently used parts of the engine's build cache, until about `keptBytes` are left. */
+  pruneBuildCache(keptBytes: number): Promise<void>
   /** The archive of `docker save`. With containerd's image store, it may lack parts of the image (moby/moby#49784). */
   save(id: string, signal: AbortSignal): AsyncIterable<Uint8Array>
   /**

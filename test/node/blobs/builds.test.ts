@@ -16,7 +16,7 @@ const request = {
 const built = { digest: 'the digest', architecture: 'amd64' }
 
 /** Each build ends by calling `finish`, which returns the image id. */
-function buildsWith(finish: () => Promise<string>): Builds {
+function buildsWith(finish: () => Promise<string>, onPrune?: (keptBytes: number) => void): Builds {
   return new Builds({
     architecture: 'amd64',
     blobs: { read: (_, use) => use(undefined as never), receive: async () => 'the digest' },
@@ -25,10 +25,18 @@ function buildsWith(finish: () => Promise<string>): Builds {
         yield 'step 1'
         return await finish()
       },
+      pruneBuildCache: async (keptBytes) => onPrune?.(keptBytes),
       save: () => undefined as never,
     },
     images: {
       imageId: async () => 'id',
+      diskSpace: async () => ({
+        path: '/',
+        totalBytes: 1000,
+        freeBytes: 0,
+        totalInodes: 0,
+        freeInodes: 0,
+      }),
       pull: async () => undefined,
       removeImage: async () => undefined,
     },
@@ -73,6 +81,16 @@ t.test('a third build is refused while two are running', async (t) => {
   end.resolve('id')
   await Promise.all(running)
   t.same(await run(), built)
+})
+
+t.test('the build cache is pruned, also after a build that fails', async (t) => {
+  const pruned = Promise.withResolvers<number>()
+  const builds = buildsWith(
+    () => Promise.reject(new JangadaError('JGD_BUILD_FAILED', 'no')),
+    pruned.resolve,
+  )
+  await t.rejects(builds.run(request, async () => undefined, new AbortController().signal))
+  t.equal(await pruned.promise, 100)
 })
 
 t.test('a node builds only for its own architecture', async (t) => {

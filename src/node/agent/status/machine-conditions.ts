@@ -257,9 +257,11 @@ export class MachineConditions {
     const { containers, clock, isListed, unlistedForMs, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const failure = await containers.probeEngine()
+    const stuckVolume = this.#options.volumeStore.takeStuckVolume()
     this.#restarts.update({
       looksDeadlocked: failure?.looksDeadlocked === true,
-      stuckVolume: this.#options.volumeStore.takeStuckVolume(),
+      // An engine that does not answer may be starting after its last restart.
+      stuckVolume: failure === undefined ? stuckVolume : undefined,
     })
     // A listing inspects containers, so one stuck container can block the listing. The agent then starts nothing.
     const failedProbe =

@@ -23,7 +23,7 @@ import { jsonLines } from '../responses.ts'
 const texts = Type.Record(text, Type.String({ maxLength: 65_536 }), { maxProperties: 256 })
 const buildSchema = Type.Object({
   context: Type.With(digestSchema, {
-    description: `The blob with a tar archive: the Dockerfile as ${dockerfileEntry}, then the context, in the order of tar --sort=name.`,
+    description: `The blob with a tar archive: the Dockerfile as ${dockerfileEntry}, then the files, directories and symbolic links of the context, in the order of tar --sort=name, and without ./ before their names.`,
   }),
   args: texts,
   labels: texts,

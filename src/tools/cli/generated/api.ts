@@ -833,7 +833,7 @@ export interface BootsResponse {
 
 export interface BuildImageRequest {
   /**
-   * The blob with a tar archive: the Dockerfile as .jangada.Dockerfile, then the context, in the order of tar --sort=name.
+   * The blob with a tar archive: the Dockerfile as .jangada.Dockerfile, then the files, directories and symbolic links of the context, in the order of tar --sort=name, and without ./ before their names.
    * @pattern ^[0-9a-f]{64}$
    */
   context: string

@@ -108,7 +108,8 @@ t.test('each stuck volume causes one restart in ten minutes', async (t) => {
   stuck = undefined
   await fixture.time.runFor(2 * restartEveryMs)
   const events = await eventsOf('engine.restarted')
-  t.same(events.map((message) => /first|second/.exec(message)?.[0]).toSorted(), ['first', 'second'])
+  t.equal(events.length, 2)
+  for (const volume of ['first', 'second']) t.match(events.join('\n'), `volume ${volume}`)
   t.same(fixture.engine.running, before)
 })
 

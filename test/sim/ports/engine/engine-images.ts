@@ -176,6 +176,7 @@ export class SimulatedImages {
           images.set(id, { id, names: new Set(), digestNames: new Set(), content })
         return id
       },
+      pruneBuildCache: async () => undefined,
       async *save(id, signal) {
         await sleep(clock, saveMs(), signal)
         for (const chunk of chunksOf(id)) {

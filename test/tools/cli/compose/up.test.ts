@@ -310,12 +310,12 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
 })
 
 t.test('"up" builds again with another Dockerfile of the same context', async (t) => {
-  const dockerfiles: (string | undefined)[] = []
+  const contexts: string[] = []
   const { write, compose, directory } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
     builds: {
-      run: async ({ dockerfile }) => {
-        dockerfiles.push(dockerfile)
+      run: async ({ context }) => {
+        contexts.push(context)
         return { digest: 'a'.repeat(64), architecture: 'amd64' }
       },
     },
@@ -327,7 +327,8 @@ t.test('"up" builds again with another Dockerfile of the same context', async (t
     write(`app: {build: ${build}}`)
     await compose('up --no-wait')
   }
-  t.same(dockerfiles, ['Dockerfile', 'Production'])
+  t.equal(contexts.length, 2)
+  t.not(contexts[0], contexts[1])
 })
 
 t.test('"up --no-build" keeps a built image until the file names another one', async (t) => {
