@@ -153,7 +153,7 @@ export class Host {
     const seen = await this.shell(read, `/proc/${container.State.Pid}/root/dev/shm/report`)
     return [...seen.split('\n'), ...settingsOf(container)]
       .map((line) =>
-        /^(?:host|variable HOSTNAME=)/.test(line)
+        /^(?:host|alias |variable HOSTNAME=)/.test(line)
           ? replaceDefaultHostname(line, container.Config.Labels, 'ID')
           : line,
       )
