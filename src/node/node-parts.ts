@@ -389,12 +389,17 @@ export function createAutoscaling(context: PartContext, { history }: NodeMetrics
   })
 }
 
-function createBuilds({ engine, agentPorts }: PartContext, blobs: Blobs, agent: Agent): Builds {
+function createBuilds(
+  { engine, agentPorts, log }: PartContext,
+  blobs: Blobs,
+  agent: Agent,
+): Builds {
   const { archives, containers } = engine
   return new Builds({
     architecture: agentPorts.facts.architecture,
     blobs,
     archives,
+    log,
     images: {
       imageId: (reference) => containers.imageId(reference),
       removeImage: (id, names) => containers.removeImage(id, names),

@@ -19,6 +19,10 @@ const many = Array.from({ length: 200 }, (_, index) => String(index))
 
 const archivesOf = (socketPath: string) => dockerArchives(new DockerConnection({ socketPath }))
 
+const repeatable = (read: () => AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => ({
+  [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator](),
+})
+
 /** The function resolves with the output. */
 const builderOn =
   (socketPath: string) =>
@@ -33,6 +37,8 @@ const builderOn =
 export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   const build = builderOn(socketPath)
   const top = t.testdir({
+    // The Dockerfile has its own list, which wins.
+    '.dockerignore': 'a.sh',
     Dockerfile: 'ignored',
     a: { empty: '', link: t.fixture('symlink', '../a.sh') },
     'a.sh': 'one',
@@ -44,7 +50,8 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   const archiveFor = async (steps: string) => {
     const ignore = 'Dockerfile\ndist\n!dist/app'
     const source = { kind: 'build', path: top, dockerfile: from + steps, ignore } as const
-    return (await projectFiles().pack(source)).archive()
+    const packed = await projectFiles().pack(source)
+    return repeatable(() => packed.archive())
   }
 
   const script = [
@@ -57,7 +64,7 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   const output = await build(await archiveFor(steps))
   t.match(
     output,
-    'names ./a ./a.sh ./a/empty ./a/link ./dist ./dist/app ./large ./many end',
+    'names ./.dockerignore ./a ./a.sh ./a/empty ./a/link ./dist ./dist/app ./large ./many end',
     'the context has neither the Dockerfile nor ignored files',
   )
   t.match(output, 'mode 750 0 one')
@@ -69,6 +76,8 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   // Longer than BuildKit waits for the answer to a health check.
   const late = await archiveFor('RUN sleep 12\nCOPY a.sh /\nRUN echo late $(cat /a.sh)')
   t.match(await build(late), 'late two')
+  const onlyList = await archiveFor('COPY .dockerignore /\nRUN echo list $(cat /.dockerignore)')
+  t.match(await build(onlyList), 'list a.sh', '.dockerignore can be the only source')
   await t.test('fails', (t) => failsToBuild(t, socketPath, archiveFor))
   await t.test('prunes its cache', (t) => prunesCache(t, socketPath))
 }
@@ -92,29 +101,41 @@ async function failsToBuild(
   archiveFor: (steps: string) => Promise<AsyncIterable<Uint8Array>>,
 ): Promise<void> {
   const build = builderOn(socketPath)
+  const buildFiles = (...files: Parameters<typeof tarOf>) =>
+    build(repeatable(() => tarOf(...files)))
   for (const step of ['COPY . /app', 'RUN true']) {
     const damaged = async function* () {
       yield* await archiveFor(step)
       throw new JangadaError('JGD_DIGEST_MISMATCH', 'damaged')
     }
-    await t.rejects(build(damaged()), { code: 'JGD_DIGEST_MISMATCH' }, `damage, with ${step}`)
+    await t.rejects(
+      build(repeatable(damaged)),
+      { code: 'JGD_DIGEST_MISMATCH' },
+      `damage, with ${step}`,
+    )
   }
   await t.rejects(build(await archiveFor('COPY missing /')), failed)
   await t.rejects(build(await archiveFor('NONSENSE')), failed)
-  await t.rejects(build(tarOf({ name: 'other' })), failed)
+  await t.rejects(buildFiles({ name: 'other' }), failed)
   const dockerfile = { name: dockerfileEntry, text: `${from}COPY . /app` }
-  await t.rejects(build(tarOf(dockerfile, { name: 'pipe', type: 'fifo' })), failed)
+  await t.rejects(buildFiles(dockerfile, { name: 'pipe', type: 'fifo' }), failed)
   const tooLong = { name: 'a'.repeat(300), text: 'a' }
-  await t.rejects(build(tarOf(dockerfile, tooLong)), { ...failed, message: /too long/ })
+  await t.rejects(buildFiles(dockerfile, tooLong), { ...failed, message: /too long/ })
 
   const abort = new AbortController()
+  let reads = 0
   const aborting = async function* () {
+    // The earlier reads look for the Dockerfile and for `.dockerignore`.
+    const isTransfer = ++reads === 3
     let bytes = 0
     for await (const chunk of await archiveFor('COPY . /other')) {
       bytes += chunk.length
-      if (bytes > large.length / 2) abort.abort()
+      if (isTransfer && bytes > large.length / 2) abort.abort()
       yield chunk
     }
   }
-  await t.rejects(build(aborting(), abort.signal), 'an abort during the transfer ends the build')
+  await t.rejects(
+    build(repeatable(aborting), abort.signal),
+    'an abort during the transfer ends the build',
+  )
 }

@@ -222,8 +222,9 @@ export class Blobs {
   }
 
   /**
-   * Reads the blob from this node or a member and passes it to `use`. The iterator throws JGD_DIGEST_MISMATCH if the
-   * bytes do not match the digest. When `use` rejects, it is called again with the next source. If all sources fail,
+   * Reads the blob from this node or a member and passes it to `use`. Each iteration reads from the start, and throws
+   * JGD_DIGEST_MISMATCH if the bytes do not match the digest.
+   * When `use` rejects, it is called again with the next source. If all sources fail,
    * rejects with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
    */
   read<T>(
@@ -236,7 +237,7 @@ export class Blobs {
     const missingError = (): JangadaError => missingBlobError(digest)
     const download = { sha256: digest, sources, signal, missingError, waitsWhileBusy: true }
     return transfers.download({ kind: 'blob', ...download }, (read) =>
-      use(verified(read(0), blobFile(digest), newSha256())),
+      use({ [Symbol.asyncIterator]: () => verified(read(0), blobFile(digest), newSha256()) }),
     )
   }
 

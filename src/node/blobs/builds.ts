@@ -3,6 +3,7 @@ import type { Architecture } from '../../base/machines/architecture.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
 import type { Images, PullLimits } from '../../ports/engine/images.ts'
+import type { Log } from '../../ports/log.ts'
 import type { Blobs } from './blobs.ts'
 
 /** Kept low because builds compete for CPU with the local member and with units. */
@@ -39,6 +40,7 @@ export interface BuildsOptions {
   readonly blobs: Pick<Blobs, 'read' | 'receive'>
   readonly archives: Pick<ImageArchives, 'build' | 'save' | 'pruneBuildCache'>
   readonly images: Pick<Images, 'imageId' | 'pull' | 'removeImage' | 'diskSpace'>
+  readonly log: Log
 }
 
 export class Builds {
@@ -60,7 +62,7 @@ export class Builds {
     print: (line: string) => Promise<void>,
     signal: AbortSignal,
   ): Promise<BuiltImage> {
-    const { architecture, blobs, archives, images } = this.#options
+    const { architecture, blobs, archives, images, log } = this.#options
     if ((request.architecture ?? architecture) !== architecture) {
       throw new JangadaError('JGD_BUILD_FAILED', `this node builds only for ${architecture}`, {
         hint: `use a member that is ${request.architecture}: --endpoint. Or push the image to a registry`,
@@ -84,7 +86,9 @@ export class Builds {
     } finally {
       this.#runningCount -= 1
       // The next build tries again.
-      this.#pruneCache().catch(() => undefined)
+      this.#pruneCache().catch((error: unknown) =>
+        log.warn('cannot prune the build cache', { cause: describeError(error) }),
+      )
     }
   }
 

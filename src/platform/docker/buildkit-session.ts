@@ -34,10 +34,11 @@ const serving = Uint8Array.of(0x08, 1)
 
 const packetTypes = { stat: 0, request: 1, data: 2, finish: 3, error: 4 } as const
 const packetFields = { type: 1, stat: 2, id: 3, data: 4 } as const
-const statFields = { path: 1, mode: 2, size: 5, linkName: 7 } as const
+const statFields = { path: 1, mode: 2, size: 5, time: 6, linkName: 7 } as const
 /** The bits of Go's `fs.FileMode`. */
 const typeBits: Partial<Record<string, number>> = { file: 0, directory: 2 ** 31, symlink: 2 ** 27 }
 
+const ignoreFile = '.dockerignore'
 const dockerfileBytesMax = 2 ** 20
 const packetBytesMax = 2 ** 20
 /** BuildKit asks for each file's content. So that these round trips overlap, some small files wait in memory. */
@@ -50,6 +51,8 @@ interface ContextFile {
   readonly content: Chunks
 }
 
+type Files = AsyncIterable<ContextFile>
+
 /**
  * Runs `build` with the id of a session, in which the Dockerfile is named `Dockerfile`. `archive` is as in
  * `ImageArchives.build`. Throws the errors of `archive`, else those of `build`, else JGD_BUILD_FAILED for a malformed archive.
@@ -61,22 +64,18 @@ export async function* withBuildSession<Line, Result>(
   build: (session: string) => AsyncGenerator<Line, Result>,
 ): AsyncGenerator<Line, Result> {
   const failure = new AbortController()
-  const files = filesOf(reportingErrors(archive, failure))
+  const readFiles = (): Files => filesOf(reportingErrors(archive, failure))
   let socket: Duplex | undefined
   try {
-    const dockerfile = await readDockerfile(files)
+    const dockerfile = await readDockerfile(readFiles(), signal)
     const id = randomUUID()
     socket = addAbortSignal(signal, await connect(connection, id, signal))
-    serveSession(socket, dockerfile, files)
-    const result = yield* build(id)
-    // A damaged archive shows only at its end, and a build may not have asked for its context.
-    while ((await files.next()).done !== true) signal.throwIfAborted()
-    return result
+    serveSession(socket, dockerfile, readFiles)
+    return yield* build(id)
   } catch (error) {
     throw failure.signal.reason ?? error
   } finally {
     socket?.destroy()
-    files.return(undefined).catch(ignoreError)
   }
 }
 
@@ -89,8 +88,8 @@ async function* reportingErrors(archive: Chunks, failure: AbortController): Chun
   }
 }
 
-function serveSession(socket: Duplex, dockerfile: Buffer, files: AsyncIterable<ContextFile>): void {
-  let isContextSent = false
+function serveSession(socket: Duplex, dockerfile: Buffer, readFiles: () => Files): void {
+  let copyCount = 0
   const serve = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
     if (headers[':path'] === healthCall) return send(stream, serving)
     // BuildKit also asks for logins, and goes on without.
@@ -98,14 +97,12 @@ function serveSession(socket: Duplex, dockerfile: Buffer, files: AsyncIterable<C
     if (headers['dir-name'] === 'dockerfile') {
       const header = { name: 'Dockerfile', type: 'file', mode: 0o644, linkname: '' } as const
       const content = Readable.from([dockerfile])
-      return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }])
+      return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }], 0)
     }
-    // The archive has no ignored files, so BuildKit needs no patterns.
-    if (headers['followpaths'] === '.dockerignore') return copyFiles(stream, [])
-    // The archive can be read only once.
-    if (isContextSent) throw new Error('the context has already been sent')
-    isContextSent = true
-    return copyFiles(stream, files)
+    // Each build first asks for `.dockerignore` alone. Otherwise, files that BuildKit has not asked for do no harm.
+    const onlyName = headers['followpaths'] === ignoreFile ? ignoreFile : undefined
+    // With another time, BuildKit asks again for a file that an earlier call has sent.
+    return copyFiles(stream, contextOf(readFiles(), onlyName), copyCount++)
   }
   // BuildKit sends a header for each path that the Dockerfile copies.
   const session = performServerHandshake(socket, { maxHeaderListPairs: 10_000 })
@@ -168,13 +165,27 @@ async function* filesOf(archive: Chunks): AsyncGenerator<ContextFile> {
   }
 }
 
-async function readDockerfile(files: AsyncIterator<ContextFile>): Promise<Buffer> {
-  const first = await files.next()
-  if (first.done === true || first.value.header.name !== dockerfileEntry)
-    throw malformedError(`does not begin with ${dockerfileEntry}`)
-  if (first.value.header.size > dockerfileBytesMax)
-    throw malformedError(`has a Dockerfile of more than ${dockerfileBytesMax} bytes`)
-  return buffer(first.value.content)
+/** Reads to the end of the archive, because damage shows only there. */
+async function readDockerfile(files: Files, signal: AbortSignal): Promise<Buffer> {
+  let dockerfile: Buffer | undefined
+  for await (const { header, content } of files) {
+    signal.throwIfAborted()
+    if (dockerfile !== undefined) continue
+    if (header.name !== dockerfileEntry) break
+    if (header.size > dockerfileBytesMax)
+      throw malformedError(`has a Dockerfile of more than ${dockerfileBytesMax} bytes`)
+    dockerfile = await buffer(content)
+  }
+  if (dockerfile === undefined) throw malformedError(`does not begin with ${dockerfileEntry}`)
+  return dockerfile
+}
+
+/** The files without the Dockerfile. With `onlyName`, at most the file of that name. */
+async function* contextOf(files: Files, onlyName: string | undefined): Files {
+  for await (const file of files) {
+    const { name } = file.header
+    if (name !== dockerfileEntry && name === (onlyName ?? name)) yield file
+  }
 }
 
 /** Never rejects. */
@@ -202,7 +213,8 @@ const send = (stream: ServerHttp2Stream, message: Uint8Array): Promise<void> =>
 /** Announces each file, and sends its content when BuildKit asks for it. A file's id is its position. */
 async function copyFiles(
   stream: ServerHttp2Stream,
-  files: AsyncIterable<ContextFile> | Iterable<ContextFile>,
+  files: Files | Iterable<ContextFile>,
+  timeNs: number,
 ): Promise<void> {
   /** Each file that BuildKit has yet to ask for. */
   const requests = new Map<number, () => void>()
@@ -214,9 +226,9 @@ async function copyFiles(
     header: ContextFile['header'],
     content: Chunks | Uint8Array[],
   ) => {
-    if (header.type !== 'file') return send(stream, statPacket(header))
+    if (header.type !== 'file') return send(stream, statPacket(header, timeNs))
     const requested = new Promise<void>((resolve) => requests.set(id, resolve))
-    await send(stream, statPacket(header))
+    await send(stream, statPacket(header, timeNs))
     await requested
     for await (const chunk of content)
       if (chunk.length > 0) await send(stream, dataPacket(id, chunk))
@@ -275,12 +287,16 @@ function parsePacket(message: Uint8Array): { type: number; id: number } {
 const packet = (type: number): BinaryWriter =>
   new BinaryWriter().tag(packetFields.type, WireType.Varint).uint32(type)
 
-/** Root owns the file, and its time is 1970. */
-function statPacket({ name, type, mode, size, linkname }: ContextFile['header']): Uint8Array {
+/** Root owns the file. Its time is `timeNs` after the start of 1970. */
+function statPacket(
+  { name, type, mode, size, linkname }: ContextFile['header'],
+  timeNs: number,
+): Uint8Array {
   const writer = packet(packetTypes.stat).tag(packetFields.stat, WireType.LengthDelimited).fork()
   writer.tag(statFields.path, WireType.LengthDelimited).string(name.replace(/\/$/, ''))
   writer.tag(statFields.mode, WireType.Varint).uint32((typeBits[type] ?? 0) + (mode & 0o777))
   writer.tag(statFields.size, WireType.Varint).int64(size)
+  writer.tag(statFields.time, WireType.Varint).int64(timeNs)
   if (type === 'symlink') writer.tag(statFields.linkName, WireType.LengthDelimited).string(linkname)
   return writer.join().finish()
 }

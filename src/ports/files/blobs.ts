@@ -24,7 +24,8 @@ export interface BlobDirectories {
 export interface ImageArchives {
   /**
    * Builds an image without a name, with BuildKit. Yields lines of output, and returns the image's id. The base images
-   * must be present. `context` is a tar archive: see `dockerfileEntry`. Throws JGD_BUILD_FAILED, and the errors of `context`.
+   * must be present. `context` is a tar archive: see `dockerfileEntry`. It is iterated several times, and must start
+   * anew each time. Throws JGD_BUILD_FAILED, and the errors of `context`.
    */
   build(
     context: AsyncIterable<Uint8Array>,

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { Builds } from '../../../src/node/blobs/builds.ts'
-import { makeNode } from '../api/fixture.ts'
+import { makeNode, silentLog } from '../api/fixture.ts'
 
 const request = {
   context: 'a'.repeat(64),
@@ -18,6 +18,7 @@ const built = { digest: 'the digest', architecture: 'amd64' }
 /** Each build ends by calling `finish`, which returns the image id. */
 function buildsWith(finish: () => Promise<string>, onPrune?: (keptBytes: number) => void): Builds {
   return new Builds({
+    log: silentLog,
     architecture: 'amd64',
     blobs: { read: (_, use) => use(undefined as never), receive: async () => 'the digest' },
     archives: {

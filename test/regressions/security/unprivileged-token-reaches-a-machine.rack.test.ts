@@ -15,7 +15,13 @@ import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
 import { until } from '../../../rack/until.ts'
 import { ownId } from '../../node/agent/fixture.ts'
 import { realAgent } from '../../node/agent/real-agent.ts'
-import { type AskOptions, makeNode, placement, unitFile } from '../../node/api/fixture.ts'
+import {
+  type AskOptions,
+  makeNode,
+  placement,
+  silentLog,
+  unitFile,
+} from '../../node/api/fixture.ts'
 import { newTokenOptions } from '../../node/api/jobs/fixture.ts'
 import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { rackDependencies } from '../../rack/dependencies.ts'
@@ -39,6 +45,7 @@ const node = await makeNode({
     architecture: 'amd64',
     blobs,
     archives,
+    log: silentLog,
     images: dockerContainers({ socketPath }),
   }),
 })

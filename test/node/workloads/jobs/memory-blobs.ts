@@ -31,7 +31,7 @@ export function memoryBlobs(): MemoryBlobs {
     findOnlyOn: async () => new Set(),
     replicate: async () => blobs.copies,
     copyToOneOf: async (_digest, [machine]) => (blobs.copies > 1 ? machine : undefined),
-    read: (digest, use) => use(chunksOf(digest)),
+    read: (digest, use) => use({ [Symbol.asyncIterator]: () => chunksOf(digest) }),
   }
   return blobs
 }
