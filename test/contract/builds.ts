@@ -2,6 +2,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { chmodSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import Docker from 'dockerode'
 import type { Test } from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
@@ -16,6 +17,8 @@ const failed = { code: 'JGD_BUILD_FAILED' }
 
 const large = randomBytes(5_000_000)
 const many = Array.from({ length: 200 }, (_, index) => String(index))
+
+const timeIn = (output: string): number => Number(/time (\d+)/.exec(output)?.[1])
 
 const archivesOf = (socketPath: string) => dockerArchives(new DockerConnection({ socketPath }))
 
@@ -58,6 +61,7 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
     'echo names $(find . -mindepth 1 ! -path "./many/*" | sort) end',
     'echo mode $(stat -c "%a %u" a.sh) $(cat a/link)',
     'echo lines $(cat many/* | sort -u | wc -l)',
+    'echo time $(stat -c %Y a.sh)',
     'sha256sum large',
   ]
   const steps = `COPY . /app\nWORKDIR /app\nRUN ${script.join('; ')}`
@@ -72,7 +76,14 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   t.match(output, createHash('sha256').update(large).digest('hex'))
   t.notMatch(await build(await archiveFor(steps)), 'lines 200', 'the cache is used')
   writeFileSync(path.join(top, 'a.sh'), 'two')
-  t.match(await build(await archiveFor(steps)), 'mode 750 0 two', 'a change of the same size')
+  // File times have whole seconds in an image.
+  await setTimeout(1000)
+  const changed = await build(await archiveFor(steps))
+  t.match(changed, 'mode 750 0 two', 'a change of the same size')
+  t.ok(
+    timeIn(changed) > timeIn(output),
+    'the changed file is newer, so that browsers fetch it again',
+  )
   // Longer than BuildKit waits for the answer to a health check.
   const late = await archiveFor('RUN sleep 12\nCOPY a.sh /\nRUN echo late $(cat /a.sh)')
   t.match(await build(late), 'late two')

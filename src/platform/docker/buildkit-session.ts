@@ -89,7 +89,6 @@ async function* reportingErrors(archive: Chunks, failure: AbortController): Chun
 }
 
 function serveSession(socket: Duplex, dockerfile: Buffer, readFiles: () => Files): void {
-  let copyCount = 0
   const serve = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
     if (headers[':path'] === healthCall) return send(stream, serving)
     // BuildKit also asks for logins, and goes on without.
@@ -97,12 +96,11 @@ function serveSession(socket: Duplex, dockerfile: Buffer, readFiles: () => Files
     if (headers['dir-name'] === 'dockerfile') {
       const header = { name: 'Dockerfile', type: 'file', mode: 0o644, linkname: '' } as const
       const content = Readable.from([dockerfile])
-      return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }], 0)
+      return copyFiles(stream, [{ header: { ...header, size: dockerfile.length }, content }])
     }
     // Each build first asks for `.dockerignore` alone. Otherwise, files that BuildKit has not asked for do no harm.
     const onlyName = headers['followpaths'] === ignoreFile ? ignoreFile : undefined
-    // With another time, BuildKit asks again for a file that an earlier call has sent.
-    return copyFiles(stream, contextOf(readFiles(), onlyName), copyCount++)
+    return copyFiles(stream, contextOf(readFiles(), onlyName))
   }
   // BuildKit sends a header for each path that the Dockerfile copies.
   const session = performServerHandshake(socket, { maxHeaderListPairs: 10_000 })
@@ -214,8 +212,10 @@ const send = (stream: ServerHttp2Stream, message: Uint8Array): Promise<void> =>
 async function copyFiles(
   stream: ServerHttp2Stream,
   files: Files | Iterable<ContextFile>,
-  timeNs: number,
 ): Promise<void> {
+  // The archive has no times. With a fixed one, a changed file of the same size would keep its ETag in most web servers,
+  // and BuildKit would not ask for a file that an earlier call has sent. BuildKit's cache ignores the time.
+  const timeNs = BigInt(Date.now()) * 1_000_000n
   /** Each file that BuildKit has yet to ask for. */
   const requests = new Map<number, () => void>()
   const finished = readRequests(stream, requests)
@@ -287,10 +287,10 @@ function parsePacket(message: Uint8Array): { type: number; id: number } {
 const packet = (type: number): BinaryWriter =>
   new BinaryWriter().tag(packetFields.type, WireType.Varint).uint32(type)
 
-/** Root owns the file. Its time is `timeNs` after the start of 1970. */
+/** Root owns the file. */
 function statPacket(
   { name, type, mode, size, linkname }: ContextFile['header'],
-  timeNs: number,
+  timeNs: bigint,
 ): Uint8Array {
   const writer = packet(packetTypes.stat).tag(packetFields.stat, WireType.LengthDelimited).fork()
   writer.tag(statFields.path, WireType.LengthDelimited).string(name.replace(/\/$/, ''))
