@@ -45,7 +45,7 @@ const maintenanceStatusSchema = namedSchema('MaintenanceStatus', 'Planned work o
   reboot: Type.Optional(oneOf(['running', 'failed', 'done'], 'The last rolling reboot.')),
   upgrade: Type.Optional(oneOf(['running', 'paused', 'failed', 'done'], 'The last upgrade.')),
   rebooting: strings('The ids of the lost machines that reboot in their turn.'),
-  drained: strings('The ids of the other lost machines that an operator has drained.'),
+  drained: strings('The ids of the machines that an operator has drained, and that do not reboot.'),
 })
 export type MaintenanceStatus = Shape<typeof maintenanceStatusSchema>
 

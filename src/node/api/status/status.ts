@@ -182,15 +182,14 @@ export const storeStatus = ({ records, view: { quotaUsage } }: StatusSnapshot): 
 export function maintenanceStatus({ records, maintenance }: StatusSnapshot): MaintenanceStatus {
   const { reboot, upgrades = [] } = maintenance
   const upgrade = upgrades.find(isStopped) ?? lastUpgrade(upgrades)
-  const lost = records.machines.values().filter((machine) => statusOf(machine) === 'lost')
   const { rebooting = [], drained = [] } = Object.groupBy(
-    lost,
-    (machine) => plannedAbsence(machine, maintenance) ?? 'lost',
+    records.machines.values(),
+    (machine) => plannedAbsence(machine, maintenance) ?? 'none',
   )
   return {
     ...(reboot && { reboot: reboot.state }),
     ...(upgrade && { upgrade: upgrade.state }),
-    rebooting: rebooting.map(({ id }) => id),
+    rebooting: rebooting.filter((machine) => statusOf(machine) === 'lost').map(({ id }) => id),
     drained: drained.map(({ id }) => id),
   }
 }

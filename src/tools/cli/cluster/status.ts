@@ -144,6 +144,8 @@ function clusterLines(report: Report, details: Details, nowMs: number): string[]
   const ready = machines.filter((machine) => machine.status === 'ready')
   const off = machines.filter((machine) => machine.status === 'off')
   const offText = off.length === 0 ? '' : `, ${off.length} off`
+  const draining = ready.filter(({ id }) => report.maintenance.drained.includes(id))
+  const drainingText = draining.length === 0 ? '' : ` (${draining.length} draining)`
   const quorum = report.stale === false ? 'quorum' : 'no quorum'
   const encryption = encryptionText(machines)
   const rows = [
@@ -151,7 +153,7 @@ function clusterLines(report: Report, details: Details, nowMs: number): string[]
     ['node', `${node.name} (${node.role}), version ${node.version}`],
     ['leader', leader === null ? 'unknown' : `${leader.name ?? leader.memberId}`],
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
-    ['machines', `${ready.length} of ${machines.length} ready${offText}`],
+    ['machines', `${ready.length} of ${machines.length} ready${drainingText}${offText}`],
     ...report.systemImages.map(({ date, machines: count }) => [
       'system image',
       `${date}, ${countText(imageAgeDays(date, nowMs), 'day')} old, on ${countText(count, 'machine')}`,
@@ -235,6 +237,16 @@ const rebootingLines = (report: Report): string[] =>
 const hasReadyCopy = ({ copies }: VolumeRow): boolean =>
   copies?.standbys.some(({ isReady, ageMs }) => isReady && ageMs !== undefined) === true
 
+/** What to do if a lost machine, which owns `volumes`, does not come back. */
+function remedyFor(machine: string, volumes: readonly VolumeRow[]): string {
+  const copied = volumes.filter(hasReadyCopy)
+  const manual = copied.find(({ copies }) => copies?.policy.failover === undefined)
+  if (manual) return `continue with a copy of its data: jangada volume failover ${manual.name}`
+  if (copied[0])
+    return `wait for the automatic failover of ${copied[0].name}. If it cannot happen, "jangada alerts" says why`
+  return `remove it with "jangada machine rm ${machine} --force"`
+}
+
 const absenceProblems = (
   { machines, maintenance }: Report,
   volumes: readonly VolumeRow[],
@@ -242,13 +254,10 @@ const absenceProblems = (
   machines.flatMap((machine) => {
     if (machine.status !== 'lost' || maintenance.rebooting.includes(machine.id)) return []
     const argument = shellSafeMachineName(machine)
-    const copied = volumes.find((each) => each.machine === machine.id && hasReadyCopy(each))
-    const remedy = copied
-      ? `continue with a copy of its data: jangada volume failover ${copied.name}`
-      : `remove it with "jangada machine rm ${argument} --force"`
+    const own = volumes.filter((each) => each.machine === machine.id)
     return maintenance.drained.includes(machine.id)
       ? `${machine.name} is drained, and sends no heartbeats: switch it on, then run "jangada machine undrain ${argument}"`
-      : `${machine.name} is lost: start it again, or ${remedy}`
+      : `${machine.name} is lost: start it again, or ${remedyFor(argument, own)}`
   })
 
 function clusterProblems(report: Report, volumes: readonly VolumeRow[]): string[] {

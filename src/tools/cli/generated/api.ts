@@ -2503,7 +2503,7 @@ export interface MaintenanceStatus {
   upgrade?: 'running' | 'paused' | 'failed' | 'done'
   /** The ids of the lost machines that reboot in their turn. */
   rebooting: readonly string[]
-  /** The ids of the other lost machines that an operator has drained. */
+  /** The ids of the machines that an operator has drained, and that do not reboot. */
   drained: readonly string[]
 }
 
