@@ -10,7 +10,7 @@ import { dockerfileEntry } from '../../src/base/units/blobs.ts'
 import { dockerArchives } from '../../src/platform/docker/archives.ts'
 import { DockerConnection } from '../../src/platform/docker/connection.ts'
 import { projectFiles } from '../../src/platform/files/project-files.ts'
-import { tarOf } from '../platform/files/tar-archives.ts'
+import { type TarEntry, tarOf } from '../platform/files/tar-archives.ts'
 
 const from = 'FROM busybox:jangada\n'
 const failed = { code: 'JGD_BUILD_FAILED' }
@@ -112,8 +112,7 @@ async function failsToBuild(
   archiveFor: (steps: string) => Promise<AsyncIterable<Uint8Array>>,
 ): Promise<void> {
   const build = builderOn(socketPath)
-  const buildFiles = (...files: Parameters<typeof tarOf>) =>
-    build(repeatable(() => tarOf(...files)))
+  const buildFiles = (...files: TarEntry[]) => build(repeatable(() => tarOf(...files)))
   for (const step of ['COPY . /app', 'RUN true']) {
     const damaged = async function* () {
       yield* await archiveFor(step)
