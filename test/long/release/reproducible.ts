@@ -5,7 +5,7 @@
  *     npm run test:long -- reproducible DIR    builds one release, and compares it with the release in DIR
  *
  * The builds differ in everything that `Builder` lists. The npm packages are copied instead of installed again, because
- * package-lock.json pins their digests. Needs root, and takes a quarter of an hour for each build on a busy computer.
+ * package-lock.json pins their digests. Needs root, and takes up to an hour for each build on a busy computer.
  */
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync } from 'node:fs'
@@ -13,6 +13,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
 import t from 'tap'
+import { architectures } from '../../../src/base/machines/architecture.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { readText } from '../../../src/platform/files/file-tree.ts'
@@ -59,6 +60,7 @@ const builders: readonly [Builder, Builder] = [
 ]
 
 const copiedEntries = [
+  '.cache/foreign',
   'ARCHITECTURE.md',
   'CHANGELOG.md',
   'CONTRIBUTING.md',
@@ -142,6 +144,16 @@ async function neededPackages(): Promise<readonly string[]> {
   )
 }
 
+/** The fresh Debian has no npm, so it also gets a copy of the packages for the other architectures. */
+async function downloadForeignPackages(): Promise<void> {
+  const script = path.join(repository, 'scripts/lib/target.mjs')
+  const { downloadPackages, targetOf } = (await import(pathToFileURL(script).href)) as {
+    readonly downloadPackages: (target: unknown) => Promise<void>
+    readonly targetOf: (architecture: string) => unknown
+  }
+  for (const architecture of architectures) await downloadPackages(targetOf(architecture))
+}
+
 /** This directory is on /var, because /tmp may be in memory. */
 const workDirectory = mkdtempSync('/var/tmp/jangada-reproducible-')
 
@@ -207,6 +219,7 @@ async function buildRelease(builder: Builder): Promise<string> {
   return result
 }
 
+await downloadForeignPackages()
 const [published] = process.argv.slice(2)
 const [first, second] = builders
 const releases = [published ?? (await buildRelease(first)), await buildRelease(second)] as const
