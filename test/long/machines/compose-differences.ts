@@ -13,6 +13,7 @@ export interface Difference {
 const intended: readonly (readonly [RegExp, reason: string])[] = [
   [/^variable JANGADA_(?:UNIT|GENERATION|MACHINE): - →/, 'a container learns where it runs'],
   [/Labels\.(?:jangada|com\.docker\.compose)\.\S+: (?:- →|.* → -$)/, "each program's own records"],
+  [/Labels\.compose\.external-volume\.\S+: - → "true"$/, 'a label marks an external volume'],
   [/^Config\.(?:Attach\w+|StopTimeout)|^HostConfig\.RestartPolicy/, 'the agent restarts and stops'],
   [/^HostConfig\.LogConfig\.Config\.max-(?:file|size): - →/, 'logs are rotated by default'],
   [/^HostConfig\.Ulimits: (?!.*nofile.* → ).*nofile/, 'open files have a default limit'],
