@@ -12,7 +12,9 @@ import { DockerConnection } from '../../src/platform/docker/connection.ts'
 import { projectFiles } from '../../src/platform/files/project-files.ts'
 import { type TarEntry, tarOf } from '../platform/files/tar-archives.ts'
 
-const from = 'FROM busybox:jangada\n'
+/** With containerd's image store, BuildKit first asks the registry. This one refuses at once, while a rack's DNS is silent. */
+const base = '127.0.0.1:1/base'
+const from = `FROM ${base}\n`
 const failed = { code: 'JGD_BUILD_FAILED' }
 
 const large = randomBytes(5_000_000)
@@ -39,6 +41,7 @@ const builderOn =
 
 export async function buildsImages(t: Test, socketPath: string): Promise<void> {
   const build = builderOn(socketPath)
+  await new Docker({ socketPath }).getImage('busybox:jangada').tag({ repo: base })
   const top = t.testdir({
     // The Dockerfile has its own list, which wins.
     '.dockerignore': 'a.sh',
