@@ -104,13 +104,15 @@ const faketimeDirectory = '/usr/lib/x86_64-linux-gnu/faketime'
 
 /**
  * Replaces mmdebstrap in the fresh Debian, so that the installation scripts of the image's packages also see
- * the fake date. apt must accept package lists that look expired at that date.
+ * the fake date. apt must accept package lists that look expired at that date. The image for arm64 cannot load the
+ * library, and must not keep its directory.
  */
 const mmdebstrapWithFakeTime = `#!/bin/sh
 exec /usr/bin/mmdebstrap --aptopt='Acquire::Check-Date "false"' \\
   --setup-hook='mkdir -p "$1${faketimeDirectory}" && cp ${faketimeDirectory}/libfaketime.so.1 "$1${faketimeDirectory}"' \\
   --customize-hook='echo "I: the date in the image is $(chroot "$1" date +%F)..." >&2' \\
-  --customize-hook='rm -r "$1${faketimeDirectory}"' "$@"
+  --customize-hook='rm -r "$1${faketimeDirectory}"' \\
+  --customize-hook='rmdir --ignore-fail-on-non-empty "$1${path.dirname(faketimeDirectory)}"' "$@"
 `
 
 const clock = systemClock()
