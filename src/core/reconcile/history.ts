@@ -320,13 +320,15 @@ const lostExitCode = 255
 
 /**
  * If the engine has lost a run's exit code, treats the run as interrupted, as after a reboot. A program may itself exit
- * with `lostExitCode`, so this applies only to exits that are first seen after an engine outage.
+ * with `lostExitCode`, so this applies only to exits that no agent has watched: those that are first seen after an
+ * outage of the engine, or of the agent. A new agent cannot know whether the engine was down before it started.
  */
 function withLostExits(
   { awaitsEngine, ...history }: UnitHistory,
   { containers, reported }: Pick<UnitView, 'containers' | 'reported'>,
 ): UnitHistory {
-  if (awaitsEngine !== true && reported?.run.state !== 'unknown') return history
+  const wasUnwatched = awaitsEngine === true || (reported !== undefined && awaitsExit(reported))
+  if (!wasUnwatched) return history
   const { lastRun, running, stoppedOnPurpose } = history
   const seenId = lastRun?.result.kind === 'exited' ? lastRun.result.containerId : undefined
   const ids = containers
@@ -338,6 +340,10 @@ function withLostExits(
     stoppedOnPurpose: [...new Set([...stoppedOnPurpose, ...ids])],
   }
 }
+
+/** The previous agent has begun a run, and has not reported its end. */
+const awaitsExit = ({ run }: ReportedState): boolean =>
+  isBeingStarted({ run }) || run.state === 'running' || run.state === 'unknown'
 
 /** The history of a unit about which nothing is known yet. */
 export function newHistory({
@@ -580,6 +586,7 @@ function recordRun(
     running: undefined,
     lastRun: { result, atMs: nowMs, ...(engineMayHaveStoppedIt && { engineWasDown: true }) },
     isOutOfMemory: result.kind === 'exited' && result.outOfMemory !== undefined,
+    failedCheck: result.kind === 'unhealthy' ? result.message : undefined,
     shortRuns: ranMs < steadyRunMs ? history.shortRuns + 1 : 1,
     failures:
       fileState.kind === 'ready'

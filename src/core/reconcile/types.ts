@@ -201,6 +201,8 @@ export interface UnitHistory {
   readonly awaitsEngine?: true
   /** The last run ran out of memory. */
   readonly isOutOfMemory: boolean
+  /** Describes the health check that ended the last run. Unlike `lastRun`, it stays during the next run. */
+  readonly failedCheck?: string | undefined
   /** The last run, if it has ended. Undefined while the unit runs, and before its first start. */
   readonly lastRun:
     | {

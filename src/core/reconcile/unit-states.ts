@@ -152,7 +152,7 @@ export function ofCurrentContainer(view: UnitView): UnitState | undefined {
     startedMs: current.startedAtMs,
     ...containerFields(current),
     ...((current.volumes ?? current.anonymousVolumePaths) && { hasVolume: true }),
-    message: current.state === 'paused' ? 'its container is paused' : healthText(current.health),
+    message: current.state === 'paused' ? 'its container is paused' : healthText(current, view),
   }
 }
 
@@ -166,8 +166,11 @@ function runningHook(view: UnitView, container: OwnedContainer): UnitState {
   }
 }
 
-const healthText = (health: OwnedContainer['health']): string =>
-  health?.status === 'unhealthy' ? describeFailedCheck(health.output) : ''
+function healthText({ health }: OwnedContainer, { history }: UnitView): string {
+  if (health?.status === 'unhealthy') return describeFailedCheck(health.output)
+  if (health?.status !== 'starting' || history?.failedCheck === undefined) return ''
+  return `it was restarted, because ${history.failedCheck}`
+}
 
 export function stopping(view: UnitView, message: string): UnitState {
   const running = view.containers.find(isRunning)

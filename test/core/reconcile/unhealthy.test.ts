@@ -38,6 +38,16 @@ t.test('a container that turns unhealthy is replaced, which counts as a restart'
   t.has(state(), { run: runs.running, restarts: 1 })
 })
 
+t.test('the failed check is quoted until the next container has a result', async (t) => {
+  const { applyHealth, state } = startWeb()
+  applyHealth('starting')
+  t.equal(state()?.message, '')
+  applyHealth('healthy', 'unhealthy', 'starting')
+  t.match(state(), { run: { health: 'starting' }, message: /no response/ })
+  applyHealth('healthy')
+  t.equal(state()?.message, '')
+})
+
 /** Fails the health check of a container that has never been healthy. Returns the time until it is removed. */
 function timeUntilReplaced({ machine, setHealthOfAll }: ReturnType<typeof startWeb>): number {
   const beforeMs = machine.nowMs
