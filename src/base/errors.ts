@@ -54,7 +54,10 @@ export const errorCodes = {
    */
   JGD_COMPOSE_INVALID: entry(400, '`jangada docs compose-files`'),
   /** The engine could not build the image of a service; no service has changed. */
-  JGD_BUILD_FAILED: entry(422, "read the build's output, and correct the Dockerfile"),
+  JGD_BUILD_FAILED: entry(
+    422,
+    "read the build's output, and correct the Dockerfile. If a file is not found, check .dockerignore",
+  ),
   // consensus and store
   /** The node knows no leader with a majority of the voters; nothing was written. */
   JGD_NO_QUORUM: entry(503, 'bring voters back; `jangada status`'),
