@@ -57,9 +57,19 @@ export const whatIf = defineCommand({
     if (json) printJson(environment, response)
     else if (machine.length === 0) printOverview(args, response)
     else for (const loss of response.losses) printLoss(args, loss)
+    if (!json) await warnOfServicesThatAreDown(args)
     if (!response.survives) setExitCode(doesNotSurviveCode)
   },
 })
+
+/** A prediction names only what the loss changes, so "survives" does not mean that all is well now. */
+async function warnOfServicesThatAreDown(args: GlobalArguments): Promise<void> {
+  const { services } = await openNode(args).listServices({})
+  const down = services.filter(({ counts }) => counts.wanted > 0 && counts.ready === 0)
+  if (down.length === 0) return
+  const names = listNames(down.map(({ name }) => name))
+  args.environment.stderr([`warning: down already: ${names}. See "jangada status"`])
+}
 
 async function printSiteLoss(args: GlobalArguments): Promise<void> {
   const response = await openNode(args).predictSiteLoss()
