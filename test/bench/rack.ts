@@ -6,8 +6,9 @@ import { onInterrupt } from '../../rack/processes/interrupt.ts'
 import { rackDown, type RackOptions, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { runOrThrow } from '../../rack/processes/processes.ts'
 import type { Rack } from '../../rack/rack.ts'
-import type { RackDependencies } from '../../rack/until.ts'
+import { orUndefined, type RackDependencies } from '../../rack/until.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
+import { saveLogs } from '../rack/save-logs.ts'
 import { withCurrentGrammar } from './baseline.ts'
 
 /** The number of racks that this process has started. Two may be up at the same time. */
@@ -39,6 +40,9 @@ export async function withRack<T>(
     })
     await bringUpCluster(rack, cluster)
     return await work(rack)
+  } catch (error) {
+    await orUndefined(saveLogs(name, name))
+    throw error
   } finally {
     await takeDown(deps, name)
     release()

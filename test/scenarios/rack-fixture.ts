@@ -1,5 +1,5 @@
 /** Helpers that start a rack for a test and check its cluster. */
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
 import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
@@ -21,15 +21,15 @@ import {
   type ExpectedUnits,
 } from '../../rack/demo/expected-state.ts'
 import { containersOn, isRunning, statusOf } from '../../rack/demo/view.ts'
-import { openRack, rackDown, type RackOptions, rackUp } from '../../rack/lifecycle/lifecycle.ts'
+import { rackDown, type RackOptions, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { findLeftovers, snapshotSystem } from '../../rack/lifecycle/leftovers.ts'
 import type { Rack } from '../../rack/rack.ts'
 import { orUndefined, until } from '../../rack/until.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
+import { saveLogs } from '../rack/save-logs.ts'
 
 export const deps = rackDependencies()
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
-const savedLogLines = 2000
 
 export interface RackTestOptions extends Pick<RackOptions, 'blanks' | 'slowdown'> {
   readonly hosts: number
@@ -53,22 +53,6 @@ export async function startRack(t: Test, options: RackTestOptions): Promise<Rack
   const rack = await rackUp(deps, { name, ...machines, binary })
   if (cluster !== undefined) await bringUpCluster(rack, cluster)
   return rack
-}
-
-/** Copies the logs of the nodes, the engines and the blank machines to `.cache/failed-racks/TEST`. */
-async function saveLogs(rackName: string, test: string): Promise<void> {
-  const rack = await openRack(deps, { name: rackName })
-  const directory = path.join(import.meta.dirname, '../../.cache/failed-racks', test)
-  await mkdir(directory, { recursive: true })
-  for (const { name } of [...rack.spec.hosts, ...rack.spec.blanks]) {
-    const log = await orUndefined(rack.logs(name, nodeService, savedLogLines))
-    if (log !== undefined) await writeFile(path.join(directory, `${name}.log`), log)
-  }
-  for (const { name } of rack.spec.hosts) {
-    const log = await orUndefined(rack.logs(name, 'docker', savedLogLines))
-    if (log !== undefined) await writeFile(path.join(directory, `${name}.docker.log`), log)
-  }
-  process.stderr.write(`${test}: the logs of its machines are in ${directory}\n`)
 }
 
 /**

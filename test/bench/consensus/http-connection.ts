@@ -25,6 +25,7 @@ class HttpConnection implements Connection {
   readonly #commonHeaders: string
   #waiter: Waiter | undefined
   #unread: Buffer = Buffer.alloc(0)
+  #lastResponse: Buffer = Buffer.alloc(0)
 
   constructor(socket: Socket, token: string | undefined) {
     this.#socket = socket
@@ -32,7 +33,9 @@ class HttpConnection implements Connection {
     this.#commonHeaders = `host: jangada\r\n${authorization}`
     socket.on('data', (bytes: Buffer) => this.#handleBytes(bytes))
     socket.on('error', (error) => this.#fail(error))
-    socket.on('close', () => this.#fail(new Error('the connection was closed')))
+    socket.on('close', () =>
+      this.#fail(new Error(`the connection was closed after: ${this.#lastResponse.toString()}`)),
+    )
   }
 
   request({ keys, value }: Operation): Promise<boolean> {
@@ -68,6 +71,7 @@ class HttpConnection implements Connection {
     const length = Number(lengthPattern.exec(head)?.[1] ?? 0)
     if (all.length < end + headersEnd.length + length) return
     this.#unread = Buffer.from(all.subarray(end + headersEnd.length + length))
+    this.#lastResponse = all
     const waiter = this.#waiter
     this.#waiter = undefined
     const exists = !all.includes(noItem, end)
