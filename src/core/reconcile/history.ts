@@ -325,9 +325,12 @@ const lostExitCode = 255
  */
 function withLostExits(
   { awaitsEngine, ...history }: UnitHistory,
-  { containers, reported }: Pick<UnitView, 'containers' | 'reported'>,
+  view: Pick<UnitView, 'containers' | 'reported' | 'history'>,
 ): UnitHistory {
-  const wasUnwatched = awaitsEngine === true || (reported !== undefined && awaitsExit(reported))
+  const { containers, reported } = view
+  // A short run may have no report at all.
+  const isNewToAgent = view.history === undefined
+  const wasUnwatched = awaitsEngine === true || (isNewToAgent && reported?.run.state !== 'exited')
   if (!wasUnwatched) return history
   const { lastRun, running, stoppedOnPurpose } = history
   const seenId = lastRun?.result.kind === 'exited' ? lastRun.result.containerId : undefined
@@ -340,10 +343,6 @@ function withLostExits(
     stoppedOnPurpose: [...new Set([...stoppedOnPurpose, ...ids])],
   }
 }
-
-/** The previous agent has begun a run, and has not reported its end. */
-const awaitsExit = ({ run }: ReportedState): boolean =>
-  isBeingStarted({ run }) || run.state === 'running' || run.state === 'unknown'
 
 /** The history of a unit about which nothing is known yet. */
 export function newHistory({

@@ -29,6 +29,12 @@ t.test('nor if the previous agent has never seen the container run', async (t) =
   t.ok(startsAgain(machine))
 })
 
+t.test('nor if the previous agent has reported nothing', async (t) => {
+  const machine = afterExit(255)
+  machine.restartAgent(false)
+  t.ok(startsAgain(machine))
+})
+
 t.test('a new agent trusts any other code', async (t) => {
   const machine = afterExit(254)
   machine.restartAgent()
