@@ -328,15 +328,14 @@ function withLostExits(
   view: Pick<UnitView, 'containers' | 'reported' | 'history'>,
 ): UnitHistory {
   const { containers, reported } = view
-  // A short run may have no report at all.
-  const isNewToAgent = view.history === undefined
-  const wasUnwatched = awaitsEngine === true || (isNewToAgent && reported?.run.state !== 'exited')
-  if (!wasUnwatched) return history
+  if (awaitsEngine !== true && view.history !== undefined) return history
   const { lastRun, running, stoppedOnPurpose } = history
   const seenId = lastRun?.result.kind === 'exited' ? lastRun.result.containerId : undefined
+  const reportedId = reported?.run.state === 'exited' ? reported.containerId : undefined
   const ids = containers
-    .filter((each) => hasExited(each) && each.exitCode === lostExitCode && each.id !== seenId)
+    .filter((each) => hasExited(each) && each.exitCode === lostExitCode)
     .map(({ id }) => id)
+    .filter((id) => id !== seenId && id !== reportedId)
   return {
     ...history,
     running: running && ids.includes(running.containerId) ? undefined : running,

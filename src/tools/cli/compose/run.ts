@@ -305,6 +305,12 @@ interface OneOffRun {
 const isSameWait = (a: UnitRow, b: UnitRow): boolean =>
   a.machine === b.machine && a.sinceMs === b.sinceMs
 
+/** Whether the run that was started in the state `waiting` will have no exit code. */
+const wasInterrupted = (waiting: UnitRow, now: UnitRow): boolean =>
+  now.machine !== waiting.machine ||
+  isOnLostMachine(now) ||
+  (waitsForClient(now) && !isSameWait(now, waiting))
+
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
   args: GlobalArguments,
@@ -354,9 +360,7 @@ async function runAttached(
     if (attempt.hasStarted) {
       // The command may be a long migration, which must not be stopped only because its output is lost.
       args.environment.stderr('warning: the connection broke. Waiting for the end of the command\n')
-      const last = await until(
-        (each) => hasFinished(each) || each.machine !== row.machine || isOnLostMachine(each),
-      )
+      const last = await until((each) => hasFinished(each) || wasInterrupted(row, each))
       if (hasFinished(last)) return reportDetachedExit(args, last)
       throw interruptedError(row)
     }

@@ -307,6 +307,21 @@ t.test('"run" does not attach again after its machine has restarted', async (t) 
   t.match(await compose('run db migrate'), { code: 1, err: /may have run only in part/ })
 })
 
+t.test('"run" says that its command was interrupted if the exit code is lost', async (t) => {
+  const { node, write, compose } = await setUpShop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      yield { kind: 'stdout', bytes: Buffer.from('migrating') }
+      const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
+      const waiting = { run: runs.waitingForClient } as const
+      node.store.put(putUnitState(node, unit, ids.n1, { ...waiting, hash, sinceMs: 2 }))
+      throw new JangadaError('JGD_UNREACHABLE', 'the node has restarted')
+    },
+  })
+  write(db)
+  const err = /Waiting for the end[^]*may have run only in part/
+  t.match(await compose('run db migrate'), { code: 1, err })
+})
+
 t.test('a refused "job" starts no dependency, and a refused "run" says why', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(db, 'load: {image: "load:1", depends_on: [db]}')
