@@ -24,6 +24,7 @@ class HttpConnection implements Connection {
   readonly #socket: Socket
   readonly #commonHeaders: string
   #waiter: Waiter | undefined
+  #failure: Error | undefined
   #unread: Buffer = Buffer.alloc(0)
   #lastResponse: Buffer = Buffer.alloc(0)
 
@@ -39,6 +40,7 @@ class HttpConnection implements Connection {
   }
 
   request({ keys, value }: Operation): Promise<boolean> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure)
     const path = `/v1/kv?key=${keys[0]}`
     return new Promise((resolve, reject) => {
       this.#waiter = { resolve, reject }
@@ -79,6 +81,7 @@ class HttpConnection implements Connection {
   }
 
   #fail(error: Error): void {
+    this.#failure ??= error
     this.#waiter?.reject(error)
     this.#waiter = undefined
   }
