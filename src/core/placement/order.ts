@@ -1,7 +1,7 @@
 /**
  * The order in which units are placed: the highest priority first. At equal priority, the instances of jobs come
- * last, because there may be thousands of them. Then units that are losing their machine come before units that have no
- * machine, and ties are broken by name.
+ * last, because there may be thousands of them. Of the others, those with volumes come first, because they can run only
+ * where their data is. Then units that are losing their machine come before units that have no machine, and ties are broken by name.
  */
 import {
   filterYielding,
@@ -37,7 +37,12 @@ export interface QueueEntry<T> {
 const isWaiting = (entry: QueueEntry<unknown>): boolean => entry.isWaiting
 
 const rankOf = (unit: SchedulerUnit, isUnplaced: boolean): number =>
-  (isUnplaced ? 1 : 0) + (unit.isJobInstance ? 2 : 0) - 4 * unit.rules.priority
+  (isUnplaced ? 1 : 0) + 2 * classOf(unit) - 6 * unit.rules.priority
+
+function classOf({ isJobInstance, needs }: SchedulerUnit): 0 | 1 | 2 {
+  if (isJobInstance) return 2
+  return (needs.volumes?.length ?? 0) > 0 ? 0 : 1
+}
 
 const byQueueOrder = (a: QueueEntry<unknown>, b: QueueEntry<unknown>): number =>
   a.rank - b.rank || (a.name < b.name ? -1 : a.name === b.name ? 0 : 1)

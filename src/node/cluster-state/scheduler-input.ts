@@ -13,6 +13,7 @@ import {
 } from '../../base/machines/restricted-label.ts'
 import { Pairs } from '../../base/collections/pairs.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
+import type { Needs } from '../../base/units/resources.ts'
 import type { Changes } from '../../core/placement/scheduler.ts'
 import type { Decision } from '../../core/placement/decisions.ts'
 import type {
@@ -216,6 +217,8 @@ export class SchedulerInput {
     if (isSameUnit(previous, unit)) return
     for (const volume of previous?.needs.volumes ?? []) this.#volumeUsers.set(volume, name, false)
     for (const volume of unit?.needs.volumes ?? []) this.#volumeUsers.set(volume, name, true)
+    for (const machine of [...this.#lockMachinesOf(previous), ...this.#lockMachinesOf(unit)])
+      this.#changed.placements.add(placementKeyOf({ machine, unit: name }))
     if (previous?.rules.group !== undefined)
       this.#groupMembers.set(previous.rules.group, name, false)
     if (unit?.rules.group !== undefined) this.#groupMembers.set(unit.rules.group, name, true)
@@ -238,6 +241,18 @@ export class SchedulerInput {
 
   #isLocked(volume: string): boolean {
     return [...this.#locks.secondsOf(volume)].length > 0
+  }
+
+  /** The machines that have the locked volume for which the unit has stopped. */
+  #lockMachinesOf(unit: SchedulerUnit | undefined): string[] {
+    return unit?.lockedVolume === undefined ? [] : [...this.#locks.secondsOf(unit.lockedVolume)]
+  }
+
+  /** A unit can return only to the machine of its volume, so no other unit may take its capacity during the lock. */
+  #needsDuringLock(machine: string, name: string): Needs | undefined {
+    const unit = this.#units.get(name)
+    if (unit === undefined || unit.isJobInstance || unit.isOneOff) return undefined
+    return this.#lockMachinesOf(unit).includes(machine) ? unit.needs : undefined
   }
 
   #convertMachine(id: string, wallMs: number, lists: ChangeLists): void {
@@ -280,7 +295,11 @@ export class SchedulerInput {
     const exists = this.#records.volume(machine, name) !== undefined
     this.#volumes.set(name, machine, exists)
     lists[exists ? 'volumes' : 'volumesGone'].push({ name, machine: machineId(machine) })
-    for (const unit of this.#volumeUsers.secondsOf(name)) this.#placementsChanged(unit)
+    for (const unit of this.#volumeUsers.secondsOf(name)) {
+      this.#placementsChanged(unit)
+      // Also without a placement there: see `#needsDuringLock`.
+      this.#changed.placements.add(placementKeyOf({ machine, unit }))
+    }
   }
 
   #convertPlacement(placementKey: string, wallMs: number, lists: ChangeLists): void {
@@ -370,7 +389,7 @@ export class SchedulerInput {
 
   /**
    * The capacity that a unit still reserves on a machine that it should leave. This applies if the unit was destroyed,
-   * told to stop, displaced, or taken off the machine. It ends when the container is gone.
+   * told to stop, displaced, or taken off the machine. It ends when the container is gone, and its volumes are unlocked.
    */
   #leavingAt(
     machine: string,
@@ -380,7 +399,9 @@ export class SchedulerInput {
     const isDisplaced = placement !== undefined && this.isDisplaced(placement)
     const isLeaving = isDisplaced || placement?.fence?.leaving === true || !this.#units.has(unit)
     const needs =
-      (isLeaving ? placement?.needs : undefined) ?? this.#records.leaving(machine, unit)?.needs
+      (isLeaving ? placement?.needs : undefined) ??
+      this.#records.leaving(machine, unit)?.needs ??
+      this.#needsDuringLock(machine, unit)
     return needs && { unit: unitName(unit), machine: machineId(machine), needs }
   }
 
