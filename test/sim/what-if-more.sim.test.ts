@@ -4,8 +4,8 @@ import { comparePrediction } from './helpers/prediction.ts'
 
 t.setTimeout(300_000)
 
-/** Chosen for their different outcomes. */
-const seeds = [11, 12, 14, 15, 17]
+/** Chosen for their different outcomes. In 850, a group that fits nowhere has just got a volume on the standby. */
+const seeds = [11, 12, 14, 15, 17, 850]
 
 t.test('each loss has the outcome that was predicted', async (t) => {
   for (const seed of seeds) {

@@ -1,8 +1,10 @@
 /** Finds the machines to which a bundle may go. */
+import { sumOf } from '../../base/collections/sum.ts'
 import { type MachineId, machineId, type UnitName } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
 import { Explainer } from '../placement/explain.ts'
 import type { SchedulerState } from '../placement/scheduler-state.ts'
+import type { MachineState } from '../placement/scheduler-view.ts'
 import type { SchedulerUnit } from '../placement/types.ts'
 import type { Candidate, Situation } from '../volumes/begin.ts'
 import type { Bundle } from '../volumes/bundles.ts'
@@ -20,6 +22,15 @@ const movingUnitsOf = ({ users }: Bundle, cluster: SchedulerState): SchedulerUni
     .flatMap(({ name, isTransient }) => (isTransient ? [] : (cluster.unit(name as UnitName) ?? [])))
     .filter(({ wanted, lockedVolume }) => wanted || lockedVolume !== undefined)
 
+/** Whether the machine has room for these units, once those that are stopping there are gone. */
+function couldFit(arriving: readonly SchedulerUnit[], { machine, units }: MachineState): boolean {
+  return (['memoryBytes', 'nanoCpus'] as const).every((resource) => {
+    const wanted = sumOf(arriving, ({ needs }) => needs[resource])
+    const reserved = sumOf([...units.values()], ({ needs }) => needs[resource])
+    return wanted === 0 || reserved + wanted <= machine.capacity[resource]
+  })
+}
+
 /**
  * Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first.
  * Restricted labels apply also while no unit should run. Nothing else may use `cluster` until this ends.
@@ -34,8 +45,13 @@ export function* candidatesIn(
   for (const { bundle, to } of arrivals) {
     yield undefined
     const state = cluster.machines.get(machineId(to))
-    for (const unit of movingUnitsOf(bundle, cluster)) {
-      if (state === undefined || state.units.has(unit.name) || own.has(unit)) continue
+    if (state === undefined) continue
+    const arriving = movingUnitsOf(bundle, cluster).filter(
+      (unit) => !state.units.has(unit.name) && !own.has(unit),
+    )
+    // Units that will not start there must not keep a failover away.
+    if (!couldFit(arriving, state)) continue
+    for (const unit of arriving) {
       cluster.place(unit, state)
       assumed.push({ unit, machine: state.machine.id })
     }
@@ -51,8 +67,7 @@ function* askScheduler(
 ): Generator<undefined, Candidate[]> {
   const explainer = new Explainer(cluster)
   const moving = movingUnitsOf(bundle, cluster)
-  const sum = (key: keyof Capacity): number =>
-    moving.reduce((all, { needs }) => all + needs[key], 0)
+  const sum = (key: keyof Capacity): number => sumOf(moving, ({ needs }) => needs[key])
   const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }
   const nameOf = (id: MachineId): string => recordOf(id)?.name ?? id
   const refusals = new Map<string, string | undefined>()
