@@ -24,8 +24,8 @@ import { type Figure, median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 
 const goals = { megabytes: 195 }
-/** Beside 5597a1c23, whose image has Debian 12 and no microcode. */
-const ratioGoals: Partial<Record<keyof Boot, number>> = { seconds: 1.1, frames: 0.5 }
+/** For each figure, beside a baseline with the same release of Debian. */
+const ratioGoal = 1.1
 const logFile = path.join(import.meta.dirname, '../../../.cache/bench-image.log')
 const blankMachine = 'b1'
 const wait = { timeoutMs: 600_000, pollMs: 250 }
@@ -185,8 +185,7 @@ function figuresOf(own: Build, baseline: Build | undefined): Figure[] {
     if (baseline === undefined) return [ours]
     const theirs = figureOf(baseline, Infinity)
     const samples = ours.samples.map((value, run) => value / (theirs.samples[run] ?? NaN))
-    const goal = ratioGoals[key] ?? Infinity
-    const ratio = { name: `${name}: ratio`, value: median(samples), goal, samples }
+    const ratio = { name: `${name}: ratio`, value: median(samples), goal: ratioGoal, samples }
     return [ours, theirs, { ...ratio, unit: 'x' }]
   })
 }
