@@ -15,6 +15,9 @@ export function diskContract(t: Test, makeDisk: () => Promise<Disk>): void {
   t.test('renaming replaces an existing file, and removing a directory removes its content', (t) =>
     renamesAndRemoves(t, makeDisk),
   )
+  t.test('a closed file rejects writes and syncs, but finishes a sync that has begun', (t) =>
+    closes(t, makeDisk),
+  )
   t.test('a file is replaced as a whole', (t) => replaces(t, makeDisk))
   t.test('a path outside the root directory fails an assertion', (t) => staysInside(t, makeDisk))
   t.end()
@@ -99,6 +102,15 @@ async function renamesAndRemoves(t: Test, makeDisk: () => Promise<Disk>): Promis
   await disk.remove('member.lost')
   t.same(await disk.list(''), [])
   await disk.remove('member.lost')
+}
+
+async function closes(t: Test, makeDisk: () => Promise<Disk>): Promise<void> {
+  const file = await (await makeDisk()).open('a', { create: true })
+  await file.write(0, utf8('a'))
+  await file.sync()
+  await t.resolves(Promise.all([file.sync(), file.close()]))
+  await t.rejects(file.sync(), { name: 'DiskError', reason: 'EBADF' })
+  await t.rejects(file.write(0, utf8('b')), { name: 'DiskError', reason: 'EBADF' })
 }
 
 async function replaces(t: Test, makeDisk: () => Promise<Disk>): Promise<void> {

@@ -90,7 +90,8 @@ export class RotatedLines {
         this.#options.log.error('cannot write the audit log', { cause: describeError(error) })
       }
       this.#lostLines += lines.length
-      await this.#abandonFile()
+      // The write is never retried, and the next lines go to a new file.
+      await this.#closeFile()
     } finally {
       batch.timer.cancel()
       batch.resolve()
@@ -99,14 +100,13 @@ export class RotatedLines {
 
   async #write(bytes: Uint8Array): Promise<void> {
     const { bytesMax } = this.#options
-    let current = this.#current ?? (await this.#openLast())
-    if (current === undefined || current.size + bytes.length > bytesMax / filesMax) {
-      await current?.file.sync()
-      await current?.file.close()
-      this.#current = undefined
-      current = await this.#openNext()
+    this.#current ??= await this.#openLast()
+    if (this.#current !== undefined && this.#current.size + bytes.length > bytesMax / filesMax) {
+      await this.#current.file.sync()
+      await this.#closeFile()
     }
-    this.#current = current
+    this.#current ??= await this.#openNext()
+    const current = this.#current
     await current.file.write(current.size, bytes)
     current.size += bytes.length
     this.#syncTimer ??= this.#options.clock.after(syncAfterMs, () => void this.#sync())
@@ -131,8 +131,8 @@ export class RotatedLines {
     }
   }
 
-  /** Closes the current file after a failed write. The write is never retried, and the next lines go to a new file. */
-  async #abandonFile(): Promise<void> {
+  /** Forgets the file first, so that `#sync` never finds a closed one. */
+  async #closeFile(): Promise<void> {
     const file = this.#current?.file
     this.#current = undefined
     await file?.close().catch(() => undefined)

@@ -3,11 +3,10 @@
  * synchronous fdatasync blocks for hundreds of milliseconds, and would delay the heartbeats. Small writes to
  * a disk that is not busy are the exception (`SyncWritePolicy`).
  */
-import { constants, fdatasync, writeSync } from 'node:fs'
+import { constants, writeSync } from 'node:fs'
 import { mkdir, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises'
 import type { FileHandle } from 'node:fs/promises'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import { assert } from '../../base/assert.ts'
 import { DiskError } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'
@@ -106,7 +105,9 @@ class DirectoryFile implements DiskFile {
   write(offset: number, bytes: Uint8Array): Promise<void> {
     return withDiskError('write', this.path, async () => {
       const fromMs = performance.now()
-      if (!this.#syncWrites.mayWriteSynchronously(bytes.length, fromMs)) {
+      // Only the handle's own methods report a closed file as an error of the system.
+      const isClosed = this.#handle.fd < 0
+      if (isClosed || !this.#syncWrites.mayWriteSynchronously(bytes.length, fromMs)) {
         await this.#writeAll(offset, bytes)
         return
       }
@@ -144,7 +145,7 @@ class DirectoryFile implements DiskFile {
     return withDiskError('sync', this.path, async () => {
       const fromMs = performance.now()
       this.#syncWrites.syncStarted()
-      await dataSync(this.#handle.fd)
+      await this.#handle.datasync()
       this.#syncWrites.syncEnded(performance.now() - fromMs)
     })
   }
@@ -174,8 +175,6 @@ class DirectoryFile implements DiskFile {
     }
   }
 }
-
-const dataSync = promisify(fdatasync)
 
 export async function syncDirectory(absolute: string): Promise<void> {
   const handle = await open(absolute, constants.O_RDONLY | constants.O_DIRECTORY)

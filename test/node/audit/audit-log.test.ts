@@ -148,6 +148,24 @@ t.test('log files stay within their quota by dropping the oldest lines', async (
   )
 })
 
+t.test('a sync that is due while a full file is being closed does not use that file', async (t) => {
+  const { clock, advance } = manualClock()
+  const disk = newDisk().mount()
+  const open = disk.open.bind(disk)
+  disk.open = async (path, options) => {
+    const file = await open(path, options)
+    const close = file.close.bind(file)
+    file.close = () => close().then(() => advance(1000))
+    return file
+  }
+  const errors: string[] = []
+  const log = { ...silentLog, error: (message: string) => void errors.push(message) }
+  const lines = new RotatedLines({ disk, clock, log, directory: 'd', bytesMax: 80 })
+  for (let at = 0; at < 5; at += 1) await lines.append(`line ${at}`)
+  t.ok((await disk.list('d')).length > 1)
+  t.same(errors, [])
+})
+
 t.test('a failing disk does not delay requests, and the log continues afterwards', async (t) => {
   const disk = newDisk()
   const { clock } = manualClock()
