@@ -39,7 +39,7 @@ export interface DiskFile {
   size(): Promise<number>
   /** Calls fdatasync. */
   sync(): Promise<void>
-  /** Calls that have begun are not disturbed. Later ones reject with `EBADF`. */
+  /** A sync that has begun still finishes. Later writes and syncs reject with `EBADF`. */
   close(): Promise<void>
 }
 
