@@ -1,10 +1,11 @@
 /** A cluster of three real voters, one real worker and many hollow workers, and the meters on it. */
 import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { nodeService, nodeSocket } from '../../../rack/cluster.ts'
+import { jangadaPath, nodeService, nodeSocket } from '../../../rack/cluster.ts'
 import { votersOf, waitForStatus } from '../../../rack/demo/expected-state.ts'
 import { requestSocket } from '../../../rack/host/socket.ts'
 import type { Rack } from '../../../rack/rack.ts'
+import { until } from '../../../rack/until.ts'
 import type { Progress } from '../benchmark.ts'
 import { withRack } from '../rack.ts'
 import { HollowWorkers } from './hollow-workers.ts'
@@ -45,6 +46,20 @@ export class LargeCluster {
       reportMs = nowMs + reportEveryMs
       this.#progress(`  ${text}`)
     }
+  }
+
+  /**
+   * A unit keeps its placement on a lost machine until the leader knows that its replacement runs. If the site started
+   * again before that, both copies would start, and one would count as a stopped container.
+   */
+  async untilMovesEnd(): Promise<void> {
+    const list = [jangadaPath, 'kv', 'ls', '/jangada/placements/', '--fields=key', '--no-legend']
+    await until(this.rack.clock, { what: 'all moves end', timeoutMs: waitMsMax }, async () => {
+      const keys = (await this.rack.sh('n1', list)).trim().split('\n')
+      if (keys.length === this.units) return true
+      this.#progress(`  ${keys.length} placements for ${this.units} units`)
+      return undefined
+    })
   }
 
   async request(host: string, path: string, body?: unknown): Promise<string> {

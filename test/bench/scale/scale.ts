@@ -190,6 +190,7 @@ const rack: Scenario = async (cluster) => {
   const sinceMs = performance.now()
   await cluster.workers.powerOff(count)
   const seconds = await cluster.secondsUntil({ running: cluster.units }, sinceMs)
+  await cluster.untilMovesEnd()
   return {
     figures: [singleFigure('its units run elsewhere', 's', seconds)],
     expected: { 'machines lost': count },
