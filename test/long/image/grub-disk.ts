@@ -162,7 +162,7 @@ t.test(
       'test: a x',
     ])
     t.match(paths, [
-      /^\/boot\/script\.grub\?mac=02:77:00:00:01:01&uuid=[0-9a-f-]{36}&serial=rack%207$/,
+      /^\/boot\/script\.grub\?mac=02:77:00:00:01:01&uuid=[0-9a-f-]{36}&serial=rack%207&arch=x86_64$/,
     ])
   },
 )
