@@ -16,13 +16,13 @@ export class TokenBucket {
     this.#updatedMs = nowMs
   }
 
-  /** Takes a token and returns true, or returns false when there is none. `nowMs` is monotonic. */
-  take(nowMs: number): boolean {
+  /** Takes `count` tokens and returns true, or returns false when there are too few. `nowMs` is monotonic. */
+  take(nowMs: number, count = 1): boolean {
     const newTokens = (Math.max(0, nowMs - this.#updatedMs) * this.#perSecond) / 1000
     this.#tokens = Math.min(this.#burst, this.#tokens + newTokens)
     this.#updatedMs = nowMs
-    if (this.#tokens < 1) return false
-    this.#tokens -= 1
+    if (this.#tokens < count) return false
+    this.#tokens -= count
     return true
   }
 }

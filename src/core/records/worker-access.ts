@@ -188,6 +188,41 @@ export function withKnownRecordFields(command: Command): Command {
   return { ...command, transaction: { ...transaction, then, otherwise } }
 }
 
+/**
+ * The rates of a worker's writes, as token buckets. A stolen worker must not fill the store, or displace the events of the
+ * cluster. Each kind has its own bucket, so that it never delays another one.
+ */
+export const writeBudgets = {
+  /** In writes. Each one reaches all machines. */
+  registrations: { perSecond: 0.1, burst: 100 },
+  /** In writes. The store keeps only the latest 10,000 events of the whole cluster. */
+  events: { perSecond: 1 / 60, burst: 50 },
+  /** In KiB. A machine reports each round of a standby and the progress of a copy, and stopped units wait for its reports. */
+  volumes: { perSecond: 8, burst: 6400 },
+} as const
+
+export interface WriteCost {
+  readonly budget: keyof typeof writeBudgets
+  /** At least 1, and at most the budget's burst. */
+  readonly tokens: number
+}
+
+/** The cost of a command that `mayWrite` has allowed. */
+export function costOf(command: Command): WriteCost {
+  const operations =
+    command.kind === 'transaction'
+      ? [...command.transaction.then, ...command.transaction.otherwise]
+      : []
+  const puts = operations.filter((operation) => operation.kind === 'put')
+  if (puts.every(isEvent)) return { budget: 'events', tokens: 1 }
+  if (!puts.every(isAboutVolumes)) return { budget: 'registrations', tokens: 1 }
+  const bytes = puts.reduce((sum, { key, value }) => sum + key.length + value.length, 0)
+  return { budget: 'volumes', tokens: Math.ceil(bytes / 1024) }
+}
+
+const isAboutVolumes = ({ key }: { readonly key: string }): boolean =>
+  [keyspace.volumes, keyspace.volumeStores].some(({ prefix }) => key.startsWith(prefix))
+
 /** Whether the operation writes an event. */
 export const isEvent = (operation: Operation): boolean =>
   operation.kind === 'put' && operation.key.startsWith(keyspace.events.prefix)

@@ -6,11 +6,13 @@ import { isMachineId } from '../../../base/ids.ts'
 import type { EventBatch, ApplyResult, Command, RangeRequest } from '../../../core/store/types.ts'
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import {
-  isEvent,
+  costOf,
   mayRead,
   mayWatch,
   mayWrite,
   withKnownRecordFields,
+  writeBudgets,
+  type WriteCost,
 } from '../../../core/records/worker-access.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
 import type { PeerIdentity } from '../../../ports/network/streams.ts'
@@ -42,17 +44,8 @@ const leaderSilentMs = 2000
 const leaderSilentAfterStallMs = 10_000
 const stallMsMin = 250
 const leaderCheckMs = 1000
-/**
- * How often a worker may write records other than events. The burst is large because a machine writes one
- * record for each new volume.
- */
-const recordWrites = { perSecond: 0.1, burst: 100 }
-/**
- * How often a worker may write events. The store keeps only the latest 10,000 events of the whole cluster.
- */
-const eventWrites = { perSecond: 1 / 60, burst: 50 }
-/** The maximum number of write budgets in memory. Each worker has two, so this is enough for 20,000 workers. */
-const budgetsMax = 40_000
+/** The maximum number of write budgets in memory. Each worker has three, so this is enough for 20,000 workers. */
+const budgetsMax = 60_000
 
 export interface StoreHandlersOptions {
   /** Undefined while this machine is not a member. */
@@ -140,11 +133,7 @@ function checkWorkerRead(
   )
 }
 
-/**
- * Checks the writes of workers, and limits their number: a stolen worker must not fill the store, or displace
- * the events of the cluster. Events have a limit of their own, so that they never delay the registration of
- * the machine.
- */
+/** Checks the writes of workers, and holds them to their `writeBudgets`. */
 class WorkerWrites {
   readonly #clock: Clock
   /** Keyed by machine and kind of write. Invariant: at most `budgetsMax`. */
@@ -162,7 +151,8 @@ class WorkerWrites {
   check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
     if (member.leadership.role !== 'leader') throw notLeaderError()
     if (isMachineId(machine) && mayWrite(machine, command, member.store)) {
-      if (this.#budgetOf(machine, command).take(this.#clock.monotonicMs())) return undefined
+      const { budget, tokens } = costOf(command)
+      if (this.#budgetOf(machine, budget).take(this.#clock.monotonicMs(), tokens)) return undefined
       throw new JangadaError('JGD_OVERLOADED', `machine ${machine} writes too often`)
     }
     const { store } = member
@@ -181,13 +171,11 @@ class WorkerWrites {
     )
   }
 
-  #budgetOf(machine: string, command: Command): TokenBucket {
-    const written = command.kind === 'transaction' ? command.transaction.then : []
-    const areEvents = written.every(isEvent)
-    const name = `${machine} ${areEvents ? 'events' : 'records'}`
+  #budgetOf(machine: string, kind: WriteCost['budget']): TokenBucket {
+    const name = `${machine} ${kind}`
     const known = this.#budgets.get(name)
     if (known !== undefined) return known
-    const { perSecond, burst } = areEvents ? eventWrites : recordWrites
+    const { perSecond, burst } = writeBudgets[kind]
     const budget = new TokenBucket(perSecond, burst, this.#clock.monotonicMs())
     setNewest(this.#budgets, name, budget, budgetsMax)
     return budget
