@@ -203,12 +203,12 @@ export const writeBudgets = {
 
 export interface WriteCost {
   readonly budget: keyof typeof writeBudgets
-  /** At least 1, and at most the budget's burst. */
+  /** At least 1. */
   readonly tokens: number
 }
 
-/** The cost of a command that `mayWrite` has allowed. */
-export function costOf(command: Command): WriteCost {
+/** The cost of a command that `mayWrite` has allowed. `bytes` is the size of all of it, as it enters the log. */
+export function costOf(command: Command, bytes: number): WriteCost {
   const operations =
     command.kind === 'transaction'
       ? [...command.transaction.then, ...command.transaction.otherwise]
@@ -216,7 +216,6 @@ export function costOf(command: Command): WriteCost {
   const puts = operations.filter((operation) => operation.kind === 'put')
   if (puts.every(isEvent)) return { budget: 'events', tokens: 1 }
   if (!puts.every(isAboutVolumes)) return { budget: 'registrations', tokens: 1 }
-  const bytes = puts.reduce((sum, { key, value }) => sum + key.length + value.length, 0)
   return { budget: 'volumes', tokens: Math.ceil(bytes / 1024) }
 }
 

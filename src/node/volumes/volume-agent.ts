@@ -4,6 +4,7 @@
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
+import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -21,7 +22,7 @@ import {
   volumesTogetherMax,
   type WorkPhase,
 } from '../../core/records/schemas/volume.ts'
-import { recordBytesMax } from '../../core/records/worker-access.ts'
+import { recordBytesMax, writeBudgets } from '../../core/records/worker-access.ts'
 import { type Cleanup, cleanupOf, plainAsideOf } from '../../core/volumes/cleanup.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
@@ -47,6 +48,14 @@ const retryMs = 2000
 const askedMax = 4
 /** Smaller changes of a pool's usage are not reported. */
 const usageStepBytes = 16 * 2 ** 20
+/**
+ * In KiB. Each round of each standby changes the whole report. Such reports leave half of a worker's budget to the writes
+ * that stopped units wait for.
+ */
+const routineReports = {
+  perSecond: writeBudgets.volumes.perSecond / 2,
+  burst: (2 * recordBytesMax) / 1024,
+}
 
 /** The work of one phase of an operation. */
 interface Work extends Progress {
@@ -72,6 +81,7 @@ export class VolumeAgent {
   readonly #source: VolumeSource
   readonly #receiver: VolumeReceiver
   readonly #lastRounds: LastRounds
+  readonly #routineBudget: TokenBucket
   readonly #reportTask = new CoalescedTask(() => this.#attempt('report', () => this.#report()))
   readonly #cleanupTask = new CoalescedTask(() => this.#attempt('clean up', () => this.#cleanUp()))
   /** Only one change of the engine's volumes is decided and made at a time. */
@@ -98,6 +108,8 @@ export class VolumeAgent {
     this.#lastRounds = new LastRounds(this.#context, this.#source, () =>
       this.#storeLastRounds(true),
     )
+    const { perSecond, burst } = routineReports
+    this.#routineBudget = new TokenBucket(perSecond, burst, options.clock.monotonicMs())
   }
 
   start(): void {
@@ -366,7 +378,7 @@ export class VolumeAgent {
     })
     if (stored !== undefined) this.#hasData = hasData(stored)
     const report = shortened(this.#reportOf(stored ?? { trees: [], snapshots: [], aside: [] }))
-    if (sameJson(report, this.#reported)) return
+    if (sameJson(report, this.#reported) || !this.#isDue(report)) return
     this.#reported = undefined
     await decideAndCommit(store, async () => {
       const before = await readRecord(store, keyspace.volumeStores, machineId)
@@ -381,6 +393,15 @@ export class VolumeAgent {
       }
     })
     this.#reported = report
+  }
+
+  /** A change of a step is due at once. The timer repeats a report that is not. */
+  #isDue(report: VolumeStoreReport): boolean {
+    const outcomesOf = ({ steps }: VolumeStoreReport) =>
+      steps.map((step) => ({ ...step, bytes: 0 }))
+    if (!this.#reported || !sameJson(outcomesOf(report), outcomesOf(this.#reported))) return true
+    const kibibytes = Math.ceil(sizeOf(report) / 1024)
+    return this.#routineBudget.take(this.#context.clock.monotonicMs(), kibibytes)
   }
 
   #reportOf({ snapshots, aside, pool }: StoredData): VolumeStoreReport {
@@ -513,14 +534,12 @@ const emptyReport = (machine: string): VolumeStoreReport => ({
   aside: [],
 })
 
+const sizeOf = (report: VolumeStoreReport): number => utf8(JSON.stringify(report)).length
+
 /** A worker may write only a small record. The errors of copies repeat each other, and omitted steps get their turn later. */
 export function shortened(report: VolumeStoreReport): VolumeStoreReport {
   let short = report
-  for (
-    let max = reportItemsMax;
-    max >= 1 && utf8(JSON.stringify(short)).length > recordBytesMax;
-    max /= 2
-  ) {
+  for (let max = reportItemsMax; max >= 1 && sizeOf(short) > recordBytesMax; max /= 2) {
     const copies = report.copies.map(({ error, ...copy }, at) =>
       error && at < max ? { ...copy, error } : copy,
     )

@@ -5,12 +5,15 @@
  */
 import t from 'tap'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
+import { writeBudgets } from '../../../src/core/records/worker-access.ts'
+import type { Compare } from '../../../src/core/store/types.ts'
 import {
   decideAndCommit,
   readRecord,
   unchanged,
 } from '../../../src/node/cluster-state/record-access.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import {
   begin,
   settled,
@@ -34,7 +37,12 @@ t.test('a worker that has reported many rounds takes a volume over at once', asy
 })
 
 /** Writes the worker's own report again, at least `bytes` long. */
-function writeReport(cluster: SimulatedCluster, { id, process }: SimulatedMachine, bytes: number) {
+function writeReport(
+  cluster: SimulatedCluster,
+  { id, process }: SimulatedMachine,
+  bytes: number,
+  padding: readonly Compare[] = [],
+) {
   const { store } = process!.core!
   const copy = { set: '0'.repeat(16), error: 'x'.repeat(200) }
   const copies = Array.from({ length: Math.ceil(bytes / 200) }, () => copy)
@@ -42,6 +50,7 @@ function writeReport(cluster: SimulatedCluster, { id, process }: SimulatedMachin
   const written = decideAndCommit(store, async () => ({
     value: undefined,
     compare: [
+      ...padding,
       unchanged(keyspace.volumeStores.key(id), await readRecord(store, keyspace.volumeStores, id)),
     ],
     then: [keyspace.volumeStores.put(report, id)],
@@ -64,4 +73,37 @@ t.test('a worker cannot fill the store with large reports, and can still registe
       return { value: undefined, compare: [unchanged(stored.key, stored)], then }
     })
   for (let count = 0; count < 10; count += 1) await t.resolves(settled(cluster, register()))
+})
+
+t.test('a worker also pays for the comparisons of a write', async (t) => {
+  const cluster = await startVolumeCluster(4, 1)
+  const worker = cluster.machines[3]!
+  const padding = Array.from({ length: 100 }, () =>
+    unchanged(keyspace.volumes.key(worker.id, 'x'.repeat(255)), undefined),
+  )
+  const flood = async (): Promise<void> => {
+    for (let count = 0; count < 400; count += 1) await writeReport(cluster, worker, 0, padding)
+  }
+  await t.rejects(flood(), { code: 'JGD_OVERLOADED' })
+})
+
+t.test('a standby of many volumes stays within the budget of a worker', async (t) => {
+  const cluster = await startVolumeCluster(5, 2)
+  const exclusions = cluster.machines.slice(0, 3).map(({ id }) => `ExcludeMachineID=${id}`)
+  const names = Array.from({ length: 24 }, (_, at) => `data${at}`)
+  for (const name of names) {
+    const rules = ['VolumeCopyInterval=1s', ...exclusions].join('\n')
+    await startUnit(cluster, `${name}.service`, unitFile(rules, { flags: `-v ${name}:/data` }))
+  }
+  for (const name of names) await untilCopied(cluster, name)
+  await cluster.runFor(30_000)
+  const key = keyspace.volumeStores.key(cluster.machines[4]!.id)
+  const revisions = new Set<number>()
+  for (let ms = 0; ms < 10_000; ms += 10) {
+    await cluster.runFor(10)
+    revisions.add(cluster.records.volumeStores.items.get(key)!.modRevision)
+  }
+  const perSecond = revisions.size / 10
+  // Each write costs at least one token.
+  t.ok(perSecond > 1 && perSecond < writeBudgets.volumes.perSecond, `${perSecond} reports a second`)
 })

@@ -72,7 +72,9 @@ export function storeHandlers({
       const proposed = decodeProposal(bytes)
       const local = requireStore()
       const isWorker = isRestrictedWorker(peer)
-      const conflict = isWorker ? workerWrites.check(local, peer.machineId, proposed) : undefined
+      const conflict = isWorker
+        ? workerWrites.check(local, peer.machineId, proposed, bytes.length)
+        : undefined
       if (conflict !== undefined) return conflict
       const command = isWorker ? withKnownRecordFields(proposed) : proposed
       // Only the leader accepts the command. Another member refuses it and does not forward it: if
@@ -148,10 +150,15 @@ class WorkerWrites {
    * JGD_OVERLOADED or JGD_FORBIDDEN, with one exception. If a forbidden transaction would fail anyway, because a record
    * has changed since the worker read it, this method returns a failed transaction result.
    */
-  check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
+  check(
+    { member }: MemberStore,
+    machine: string,
+    command: Command,
+    bytes: number,
+  ): ApplyResult | undefined {
     if (member.leadership.role !== 'leader') throw notLeaderError()
     if (isMachineId(machine) && mayWrite(machine, command, member.store)) {
-      const { budget, tokens } = costOf(command)
+      const { budget, tokens } = costOf(command, bytes)
       if (this.#budgetOf(machine, budget).take(this.#clock.monotonicMs(), tokens)) return undefined
       throw new JangadaError('JGD_OVERLOADED', `machine ${machine} writes too often`)
     }
