@@ -172,7 +172,8 @@ async function boot(bootCase: BootCase): Promise<readonly string[]> {
   const lines: string[] = []
   for await (const line of createInterface({ input: machine.stdout })) {
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1).padStart(6)
-    if (!/jangada|test agent|Kernel panic/.test(line)) continue
+    // The kernel is quiet, so each of its lines is about a fault.
+    if (!/jangada|test agent|\[ *\d+\.\d+\]/.test(line)) continue
     lines.push(`${seconds} s ${line.trim()}`)
     console.log(`  ${lines.at(-1)}`)
     if (bootCase.lastLine.test(line) || /Kernel panic/.test(line)) machine.kill()
