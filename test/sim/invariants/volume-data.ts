@@ -4,11 +4,13 @@
  * - A container starts with every earlier write, except those that the record of a failover gives up. So it never starts
  *   with an empty, partial or outdated volume, and a move loses nothing.
  * - The volumes of a container are from one moment.
- * - Data is deleted only after a container has run with all of it in another place.
+ * - Data is deleted only after a container has run with all of it in another place. A volume that no unit uses any more
+ *   moves with the others of its set, and must be whole on its owner.
  */
 import { volumeOperations, volumes } from '../../../src/core/records/keyspace.ts'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
 import type { EventBatch } from '../../../src/core/store/types.ts'
+import { unitFileOf } from '../../../src/node/cluster-state/unit-files.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { wallMsAtZero } from '../ports/clock.ts'
 import type { Directories, Directory } from '../ports/engine/volumes.ts'
@@ -44,7 +46,7 @@ export function volumeData(cluster: SimulatedCluster): Invariant {
       }
     }
     engine.volumeTools.onDelete = (deleted) =>
-      checks.push(() => checkDeletion(histories, machine, deleted))
+      checks.push(() => checkDeletion(histories, cluster, machine, deleted))
   }
   return {
     name,
@@ -128,15 +130,33 @@ function requireStatedLoss({ losses }: History, line: string, what: string): voi
   throw new Violation(name, `${what}, without "${line}". Stated loss: ${stated.join() || 'none'}`)
 }
 
-function checkDeletion(histories: Map<string, History>, machine: string, deleted: Directories) {
+function checkDeletion(
+  histories: Map<string, History>,
+  cluster: SimulatedCluster,
+  machine: string,
+  deleted: Directories,
+) {
   for (const [key, directory] of deleted) {
-    const used = histories.get(key.split(' ')[0] ?? '')?.used ?? []
+    const [volume = ''] = key.split(' ')
+    const used = histories.get(volume)?.used ?? []
     const later = used.slice(used.lastIndexOf(directory) + 1)
     const isReplaced = later.some(({ lines }) => beginsWith(lines, directory.lines))
     assertHolds(
-      isReplaced || !used.includes(directory),
+      isReplaced || !used.includes(directory) || isKeptUnused(cluster, volume, directory),
       name,
       `${machine} deletes ${key}, although nothing has run with all its ${directory.lines.length} lines`,
     )
   }
+}
+
+function isKeptUnused(
+  { records, machines }: SimulatedCluster,
+  volume: string,
+  { lines }: Directory,
+): boolean {
+  if (records.units.values.some((unit) => unitFileOf(unit).needs.volumes?.includes(volume)))
+    return false
+  const owner = records.volumes.values.find((each) => each.name === volume)?.machine
+  const kept = machines.find(({ id }) => id === owner)?.engine.volumes.read(volume)
+  return kept !== undefined && beginsWith(kept, lines)
 }
