@@ -395,7 +395,7 @@ export class VolumeAgent {
     this.#reported = report
   }
 
-  /** A change of a step is due at once. The timer repeats a report that is not. */
+  /** A step that begins or ends is reported at once. Other changes wait for `routineReports`, and the timer tries again. */
   #isDue(report: VolumeStoreReport): boolean {
     const outcomesOf = ({ steps }: VolumeStoreReport) =>
       steps.map((step) => ({ ...step, bytes: 0 }))
