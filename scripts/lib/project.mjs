@@ -4,6 +4,7 @@
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { appendFileSync, existsSync, readFileSync, readdirSync } from 'node:fs'
+import { constants } from 'node:os'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -122,7 +123,7 @@ export function run(command, args, options = {}) {
     child.on('error', reject)
     child.on('close', (code, signal) => {
       stopForwarding()
-      resolve(code ?? 128 + (signalNumbers[signal] ?? 0))
+      resolve(code ?? 128 + (constants.signals[signal] ?? 0))
     })
   })
 }
@@ -133,8 +134,6 @@ export async function capture(command, args, options = {}) {
   const code = await run(command, args, { ...options, onLine: (line) => output.push(line) })
   return { code, output: output.join('\n') }
 }
-
-const signalNumbers = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGKILL: 9, SIGTERM: 15 }
 
 /**
  * Forwards signals to `child`. The terminal sends Ctrl-C to the whole process group, so the child receives it

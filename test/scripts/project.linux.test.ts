@@ -5,7 +5,7 @@ import t from 'tap'
 const project = new URL('../../scripts/lib/project.mjs', import.meta.url).href
 
 function runMain(body: string, pipe = '') {
-  const script = `import { appendToLog, runMain, say } from ${JSON.stringify(project)}
+  const script = `import { appendToLog, run, runMain, say } from ${JSON.stringify(project)}
     import { writeFileSync } from 'node:fs'
     await runMain(() => { ${body} })`
   const command = `set -o pipefail; "$0" --input-type=module --eval "$1" ${pipe}`
@@ -22,6 +22,10 @@ t.test('a full disk is reported with the next step, and without a stack', async 
 t.test('a log that cannot be written causes one warning', async (t) => {
   const result = runMain("for (const line of ['a', 'b']) appendToLog('/dev/full', line)")
   t.match(result, { status: 0, stderr: /^.* is incomplete: ENOSPC.*\n$/ })
+})
+
+t.test('a program that a signal has ended gives the exit code that a shell gives', async (t) => {
+  t.match(runMain("return run('sh', ['-c', 'kill -USR2 $$'])"), { status: 140 })
 })
 
 t.test('a script stops when nobody reads its output', async (t) => {
