@@ -12,7 +12,7 @@ function der(tag: number, ...parts: Uint8Array[]): Uint8Array {
 const sequence = (...parts: Uint8Array[]): Uint8Array => der(0x30, ...parts)
 const oid = (hex: string): Uint8Array => der(0x06, fromHex(hex))
 const ed25519 = sequence(oid('2b6570'))
-const attributeTypes = { CN: '550403', O: '55040a' } as const
+const attributeTypes = { CN: '550403', O: '55040a', OU: '55040b' } as const
 
 function certificatePem(
   name: Uint8Array,
@@ -36,11 +36,17 @@ function certificatePem(
   return `-----BEGIN CERTIFICATE-----\n${certificate}\n-----END CERTIFICATE-----\n`
 }
 
+/** The extension subjectAltName without a name, which RFC 5280 does not allow. */
+export const noAlternativeNames = der(
+  0xa3,
+  sequence(sequence(oid('551d11'), der(0x04, sequence()))),
+)
+
 /** Returns the options of a TLS client. The subject may be empty. */
-export function forgeCertificate(subject: Partial<Record<keyof typeof attributeTypes, string>>): {
-  readonly cert: string
-  readonly key: string
-} {
+export function forgeCertificate(
+  subject: Partial<Record<keyof typeof attributeTypes, string>>,
+  ...extensions: Uint8Array[]
+): { readonly cert: string; readonly key: string } {
   const { publicKey, privateKey } = generateKeyPairSync('ed25519')
   const attributes = Object.entries(subject).map(([type, value]) =>
     der(0x31, sequence(oid(attributeTypes[type as keyof typeof subject]), der(0x0c, utf8(value)))),
@@ -49,6 +55,7 @@ export function forgeCertificate(subject: Partial<Record<keyof typeof attributeT
     cert: certificatePem(
       sequence(...attributes),
       publicKey.export({ type: 'spki', format: 'der' }),
+      ...extensions,
     ),
     key: String(privateKey.export({ type: 'pkcs8', format: 'pem' })),
   }

@@ -6,14 +6,21 @@
 import { createHash, createPublicKey, X509Certificate, type KeyObject } from 'node:crypto'
 import type { CertificateFacts } from '../../ports/crypto.ts'
 
-/** Undefined when `pem` is not a certificate. */
-export function parseCertificate(pem: string): X509Certificate | undefined {
+/**
+ * The result of `read`, or undefined if it throws. Node decodes a field of a certificate only when it is read, and which
+ * malformed fields throw depends on its version. A finished handshake has not checked them, and anyone can send them.
+ */
+export function ifReadable<T>(read: () => T): T | undefined {
   try {
-    return new X509Certificate(pem)
+    return read()
   } catch {
     return undefined
   }
 }
+
+/** Undefined when `pem` is not a certificate. */
+export const parseCertificate = (pem: string): X509Certificate | undefined =>
+  ifReadable(() => new X509Certificate(pem))
 
 /** SHA-256 of a key's SubjectPublicKeyInfo, lower-case hex. */
 export const hashPublicKey = (key: KeyObject): string =>
@@ -59,24 +66,12 @@ export function issuerKeys(
   const keys: KeyObject[] = []
   let signed = certificate
   for (const issuer of issuers) {
-    const key = issuer.ca ? readableKeyOf(issuer) : undefined
+    const key = issuer.ca ? ifReadable(() => issuer.publicKey) : undefined
     if (key === undefined || !isSignedBy(signed, key)) break
     keys.push(key)
     signed = issuer
   }
   return keys
-}
-
-/**
- * Undefined if the key has an unknown algorithm. An issuer's certificate from a peer can contain any key, because the
- * TLS handshake uses only the peer's own key.
- */
-function readableKeyOf(certificate: X509Certificate): KeyObject | undefined {
-  try {
-    return certificate.publicKey
-  } catch {
-    return undefined
-  }
 }
 
 /** Whether the CA with `caKey` has signed `certificate`, directly or through the later CAs in `issuers`. */
@@ -91,7 +86,10 @@ export function isIssuedUnder(
 }
 
 /** Reads the fields of a machine's certificate, without checking its signature. Undefined for other certificates. */
-export function factsOf(certificate: X509Certificate): CertificateFacts | undefined {
+export const factsOf = (certificate: X509Certificate): CertificateFacts | undefined =>
+  ifReadable(() => readFacts(certificate))
+
+function readFacts(certificate: X509Certificate): CertificateFacts | undefined {
   if (certificate.ca) return undefined
   const subject = readSubject(certificate.subject)
   const machineId = subject.get('CN')
@@ -114,7 +112,7 @@ export function factsOf(certificate: X509Certificate): CertificateFacts | undefi
 const serverUsage = '1.3.6.1.5.5.7.3.1'
 
 export const isServerCertificate = (certificate: X509Certificate): boolean =>
-  certificate.keyUsage?.includes(serverUsage) ?? false
+  ifReadable(() => certificate.keyUsage)?.includes(serverUsage) ?? false
 
 export function isSignedBy(certificate: X509Certificate, caKey: KeyObject): boolean {
   try {
@@ -126,13 +124,8 @@ export function isSignedBy(certificate: X509Certificate, caKey: KeyObject): bool
 }
 
 /** Undefined when the PEM holds no certificate. */
-export function publicKeyOf(certificatePem: string): KeyObject | undefined {
-  try {
-    return createPublicKey(certificatePem)
-  } catch {
-    return undefined
-  }
-}
+export const publicKeyOf = (certificatePem: string): KeyObject | undefined =>
+  ifReadable(() => createPublicKey(certificatePem))
 
 /** Reads the IP addresses from Node's format: `DNS:name, IP Address:10.0.0.1, …`. */
 const addressesOf = (names: string): string[] =>

@@ -1,7 +1,7 @@
 /** Reads the certificate and the key of a web server, which an operator has uploaded or an ACME CA has issued. */
 import { createPrivateKey, type KeyObject } from 'node:crypto'
 import type { Crypto } from '../../ports/crypto.ts'
-import { parseCertificate } from './certificates.ts'
+import { ifReadable, parseCertificate } from './certificates.ts'
 
 const chainCharactersMax = 16_384
 const dnsName = /^DNS:((?:\*\.)?[\w.-]{1,251})$/
@@ -34,7 +34,7 @@ export const readServerCertificate: Crypto['readServerCertificate'] = (chainPem,
   if (!first.checkPrivateKey(key))
     return { problem: 'the key does not belong to the first certificate of the chain' }
   // Node quotes and escapes a name that contains a comma, so splitting is safe.
-  const entries = first.subjectAltName?.split(', ') ?? []
+  const entries = ifReadable(() => first.subjectAltName)?.split(', ') ?? []
   const [name, ...others] = new Set(
     entries.flatMap((each) => dnsName.exec(each)?.[1]?.toLowerCase() ?? []),
   )

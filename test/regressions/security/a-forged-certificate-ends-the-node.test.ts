@@ -1,19 +1,27 @@
 /**
  * Anyone who could reach the peer port could crash the node with one TLS handshake. In Node.js,
- * `X509Certificate.subject` is undefined for an empty subject, and `publicKey` throws for an unknown algorithm.
+ * `X509Certificate.subject` is undefined for an empty subject, `publicKey` throws for an unknown algorithm, and
+ * `subjectAltName` throws for a list that Node cannot print.
  */
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
 import t from 'tap'
+import { readServerCertificate } from '../../../src/platform/crypto/server-certificate.ts'
 import { checkPeer, TlsIdentity } from '../../../src/platform/tls/identity.ts'
 import { makeNode } from '../../node/api/fixture.ts'
-import { forgeCaWithUnknownKey, forgeCertificate } from '../../support/forged-certificates.ts'
+import {
+  forgeCaWithUnknownKey,
+  forgeCertificate,
+  noAlternativeNames,
+} from '../../support/forged-certificates.ts'
 
 const identity = new TlsIdentity((await makeNode()).init.files)
-const forgedMachineCert = forgeCertificate({ CN: 'a'.repeat(32), O: identity.clusterId })
+const subject = { CN: 'a'.repeat(32), O: identity.clusterId, OU: 'voter' }
+const forgedMachineCert = forgeCertificate(subject)
 const forgeries = {
   'an empty subject': forgeCertificate({}),
+  'an empty list of names': forgeCertificate(subject, noAlternativeNames),
   'an issuer with an unknown type of key': {
     ...forgedMachineCert,
     cert: forgedMachineCert.cert + forgeCaWithUnknownKey(),
@@ -49,3 +57,8 @@ for (const [name, forgery] of Object.entries(forgeries)) {
     )
   })
 }
+
+t.test('the certificate of a web server with an empty list of names is refused', async (t) => {
+  const { cert, key } = forgeries['an empty list of names']
+  t.hasProp(readServerCertificate(cert, key), 'problem')
+})
