@@ -43,12 +43,16 @@ export const readServerCertificate: Crypto['readServerCertificate'] = (chainPem,
   const commonName = commonHostName.exec(first.subject)?.[1]?.toLowerCase()
   if (commonName !== undefined && ![name, ...others].includes(commonName))
     return { problem: `the common name ${commonName} is missing from subjectAltName` }
+  const notBeforeMs = first.validFromDate.getTime()
+  const notAfterMs = first.validToDate.getTime()
+  if (Number.isNaN(notBeforeMs) || Number.isNaN(notAfterMs))
+    return { problem: 'the dates of the certificate cannot be read' }
   return {
     names: [name, ...others],
     // Node returns undefined for an empty name.
     issuer: (first.issuer as string | undefined)?.replaceAll('\n', ', ') ?? '',
-    notBeforeMs: first.validFromDate.getTime(),
-    notAfterMs: first.validToDate.getTime(),
+    notBeforeMs,
+    notAfterMs,
     certificatePem,
     keyPem: key.export({ type: 'pkcs8', format: 'pem' }) as string,
   }

@@ -101,7 +101,7 @@ async function connectToAny(
   return Promise.any(attempts)
 }
 
-/** `leaf` is the server's certificate, which `getPeerX509Certificate` returns only once. */
+/** `leaf` is the server's certificate. */
 function connectToCluster(
   target: PinnedTarget,
   deadline: AbortSignal,

@@ -1,4 +1,5 @@
 /** Uploaded certificates, and the settings of ACME, with real keys. */
+import { X509Certificate } from 'node:crypto'
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import {
@@ -48,6 +49,13 @@ t.test('a wildcard is uploaded, listed with its host names, and removed', async 
   t.match(await jangada(['cert', 'add', file, `${file}.not`]), { code: 2, err: /does not exist/ })
 })
 
+/** Changes the first certificate of a chain. Its end is the second of two times in the form YYMMDDhhmmssZ. */
+function endingInMonth13(chainPem: string): string {
+  const der = new X509Certificate(chainPem).raw.toString('latin1')
+  const changed = der.replace(/(\d{12}Z[^]{2}\d\d)\d\d/, (_, before: string) => `${before}13`)
+  return new X509Certificate(Buffer.from(changed, 'latin1')).toString()
+}
+
 t.test('a wrong certificate is refused with the cause, and changes nothing', async (t) => {
   const node = await makeNode()
   const good = await issue(['shop.test', 'www.shop.test'])
@@ -68,6 +76,7 @@ t.test('a wrong certificate is refused with the cause, and changes nothing', asy
     [await issue(['shop.test'], -9, -2), /expired on \d/],
     [await issue(['shop.test'], 2), /not valid before/],
     [await issue(['shop.test'], -1, 30, 'other.test'), /other\.test is missing/],
+    [{ ...good, certificatePem: endingInMonth13(good.certificatePem) }, /dates/],
     [await issue(['10.0.0.1']), /no DNS name/],
   ] as const) {
     t.match((await upload(body)).value.error, { code: 'JGD_CERTIFICATE_INVALID', message })
