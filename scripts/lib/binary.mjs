@@ -17,6 +17,7 @@ import { withLock } from './lock.mjs'
 import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
 import { downloadPackages, runOrThrow, targetOf } from './target.mjs'
+import { removeTypeStripper } from './type-stripper.mjs'
 import { onlyQuickCommands } from './without-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
@@ -250,6 +251,7 @@ async function embedInNode(blob, output, { node, strip }) {
   chmodSync(draft, 0o755)
   await runOrThrow(strip, [draft])
   trimIcuData(draft)
+  removeTypeStripper(draft)
   const postject = inRoot('node_modules/postject/dist/cli.js')
   const fuse = ['--sentinel-fuse', sentinelFuse]
   try {

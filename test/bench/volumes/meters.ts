@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
+import { build } from 'esbuild'
 import { nodeService, waitForNode } from '../../../rack/cluster.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import { restartService } from '../../scenarios/rack-fixture.ts'
@@ -52,7 +53,10 @@ const stretchSocket = '/run/jangada/stretch.sock'
 
 /** Restarts both nodes with `stretch-probe.ts`. */
 export async function loadStretchProbes(rack: Rack): Promise<void> {
-  const probe = path.join(import.meta.dirname, 'stretch-probe.ts')
+  // The binary reads no TypeScript. The hosts of a rack see the repository.
+  const probe = path.join(import.meta.dirname, '../../../.cache/stretch-probe.cjs')
+  const entryPoints = [path.join(import.meta.dirname, 'stretch-probe.ts')]
+  await build({ entryPoints, outfile: probe, bundle: true, platform: 'node' })
   const settings = [`NODE_OPTIONS=--require=${probe}`, `STRETCH_SOCKET=${stretchSocket}`]
   for (const host of dataHosts) {
     await runOn(rack, host, `printf '%s\\n' "$@" >>/etc/default/jangada`, ...settings)
