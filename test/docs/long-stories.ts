@@ -165,6 +165,7 @@ const images: readonly Story[] = [
   {
     page: 'docs/how-to/boot-profiles.md',
     selects: inSections('Images', 'Other systems'),
+    prepare: 'cp ../system-image/image.tar.zst .',
     steps: {
       'jangada boot image import image': { replace: hashOf('image.tar.zst') },
       'jangada boot image import debian': { replace: hashOf('debian.tar.zst') },
