@@ -3,6 +3,8 @@
  * `test/docs/real-commands.rack.test.ts` runs the others.
  *
  *     npm run test:long -- docs [PART…]     (as root)
+ *
+ * The part `fleet` needs a statically linked fleetctl on the PATH.
  */
 import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -15,7 +17,6 @@ import { openRack, rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { defaultRackName, defaultStateDir } from '../../rack/names.ts'
 import type { Rack } from '../../rack/rack.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
-import { buildFleetctl } from '../docs/fleetctl.ts'
 import { runnableInlineCommands, inlineStory } from '../docs/inline-story.ts'
 import { longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
@@ -74,8 +75,13 @@ async function lifecycle(t: Test): Promise<void> {
   await runStories(t, longStories.lifecycle, rack, 180_000)
 }
 
+/** Neither Debian nor npm has fleetctl. docs/how-to/fleet.md says which builds of it can connect. */
 async function fleet(t: Test): Promise<void> {
-  const fleetctl = await buildFleetctl()
+  const directories = (process.env['PATH'] ?? '').split(path.delimiter)
+  const fleetctl = directories
+    .map((each) => path.join(each, 'fleetctl'))
+    .find((file) => existsSync(file))
+  if (fleetctl === undefined) throw new Error('this part needs fleetctl on the PATH')
   const openssh = await debianPrograms(['openssh-server', 'libwrap0'])
   symlinkSync(openssh, path.join(prepareDirectory('docs/how-to/fleet.md'), 'openssh'))
   const rack = await startRack(t, { hosts: 2, cluster: {} })
