@@ -8,11 +8,11 @@ import type { Story } from './story.ts'
 
 /**
  * Matches the commands that need a machine in a special state: not joined, failed, booting or upgrading.
- * `situation-stories.ts` tests them.
+ * `situation-stories.ts` and `long-stories.ts` test them.
  */
 const needsSpecialMachineState = new RegExp(
   '^dist/|^jangada-rack |wal\\.aside|^jangada (init|daemon|join|machine (leave|rm|accept-hardware|admit|power|reboot)|' +
-    'cluster (recover|upgrade|snapshot restore)|boot image (build|import)|volume forget)\\b',
+    'cluster (recover|upgrade|snapshot restore)|boot image (build|import)|volume (forget|failover))\\b',
 )
 
 /** All distinct inline commands. Omits mere mentions, such as `jangada why` without a unit. */

@@ -7,7 +7,12 @@ import { repository } from './pages.ts'
 import { programStories } from './program-stories.ts'
 import { firstUnits, gettingStarted, volumeArchives } from './quick-stories.ts'
 import { shopStories } from './shop-stories.ts'
-import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
+import {
+  blankId,
+  findDocumentedCommands,
+  situationStories,
+  sudoOnBlank,
+} from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const openShell = { 'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } } }
@@ -300,8 +305,14 @@ const standbyCopies: readonly Story[] = [
 const failover: readonly Story[] = [
   {
     page: 'docs/how-to/volumes.md',
-    selects: inSections('Fail over'),
+    commands: findDocumentedCommands('jangada volume failover NAME'),
     prepare: `eventually sh -c 'jangada volumes | grep "^shop_pgdata.* lost"'`,
+    // The database is not fenced, so the command names the next step.
+    steps: { jangada: { replace: { NAME: 'shop_pgdata' }, exitCode: 1, prints: /--owner-is-off/ } },
+  },
+  {
+    page: 'docs/how-to/volumes.md',
+    selects: inSections('Fail over'),
     steps: { jangada: { answers: { 'Continue?': 'y' }, prints: /has lost the writes after/ } },
   },
 ]
