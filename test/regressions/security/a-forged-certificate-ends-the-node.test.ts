@@ -7,9 +7,11 @@ import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
 import t from 'tap'
+import { factsOf, parseChain } from '../../../src/platform/crypto/certificates.ts'
 import { readServerCertificate } from '../../../src/platform/crypto/server-certificate.ts'
 import { checkPeer, TlsIdentity } from '../../../src/platform/tls/identity.ts'
 import { makeNode } from '../../node/api/fixture.ts'
+import { workerIdentity } from '../../platform/http/three-nodes.ts'
 import {
   forgeCaWithUnknownKey,
   forgeCertificate,
@@ -61,4 +63,9 @@ for (const [name, forgery] of Object.entries(forgeries)) {
 t.test('the certificate of a web server with an empty list of names is refused', async (t) => {
   const { cert, key } = forgeries['an empty list of names']
   t.hasProp(readServerCertificate(cert, key), 'problem')
+})
+
+t.test('a certificate that the CA issues without names can be read', async (t) => {
+  const [certificate] = parseChain((await workerIdentity(await makeNode())).certificatePem)
+  t.match(factsOf(certificate!), { roleCeiling: 'worker', addresses: [] })
 })
