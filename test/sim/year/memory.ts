@@ -5,7 +5,9 @@
  */
 import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { getHeapSnapshot } from 'node:v8'
+import { setImmediate } from 'node:timers/promises'
+import { getHeapSnapshot, setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 
 interface SnapshotJson {
   readonly snapshot: {
@@ -132,6 +134,28 @@ class MeasuredObject {
 
 const marks = new Set<MeasuredObject>()
 
+setFlagsFromString('--expose_gc')
+const collectGarbage = runInNewContext('gc') as () => void
+const probes = new FinalizationRegistry<{ hasRun: boolean }>((probe) => {
+  probe.hasRun = true
+})
+
+/**
+ * A signal has an entry for each result of `AbortSignal.any`, until a finalizer removes it. The collection of a snapshot
+ * runs no finalizers, so the size of a signal would depend on when V8 has last collected.
+ */
+async function runFinalizers(): Promise<void> {
+  // V8 runs the finalizers of one collection before those of the next.
+  for (let round = 0; round < 2; round += 1) {
+    const finalized = { hasRun: false }
+    probes.register({}, finalized)
+    // The target of a new `WeakRef` lives until the end of its task.
+    await setImmediate()
+    collectGarbage()
+    while (!finalized.hasRun) await setImmediate()
+  }
+}
+
 /**
  * For each of `targets`, the bytes of each holder, such as `Housekeeping.#tokensSeen`. All nodes share the variables of the
  * modules, so these are measured once, as `modules`.
@@ -139,6 +163,7 @@ const marks = new Set<MeasuredObject>()
 export async function measureMemory(
   targets: ReadonlyMap<string, object>,
 ): Promise<Map<string, Map<string, number>>> {
+  await runFinalizers()
   for (const [name, target] of targets) marks.add(new MeasuredObject(name, target))
   const text = (await buffer(getHeapSnapshot())).toString()
   marks.clear()

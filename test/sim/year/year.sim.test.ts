@@ -17,3 +17,11 @@ t.test('three days pass, and planted leaks and lapsed certificates are found', a
   t.match(lapsed.join('\n'), /certificate of m1 /)
   t.match(lapsed.join('\n'), /certificate of shop\.jangada\.dev /)
 })
+
+t.test('a combined signal counts as memory only while something keeps it', async (t) => {
+  const script = path.join(import.meta.dirname, 'combined-signals.ts')
+  const { stdout } = await promisify(execFile)(process.execPath, [script])
+  const { dropped, waiting } = JSON.parse(stdout) as { dropped: number; waiting: number }
+  t.ok(dropped < 1000, `${dropped} bytes for those that were dropped`)
+  t.ok(waiting > 10_000, `${waiting} bytes for those with a listener`)
+})
