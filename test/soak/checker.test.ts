@@ -52,6 +52,8 @@ const inventory = (
 
 const rows = writes(1, 30)
 const failover = event(25, 'volume.failed-over', describeLoss({ copyMs: 10_000, lossMs: 5000 }))
+const failoverAlert = (at: number, copyMs: number): Entry =>
+  alert(at, 'VolumeFailedOver', { text: describeLoss({ copyMs, lossMs: 5000 }) })
 const restore: Entry[] = [
   { kind: 'command', ...during(10, 12), name: 'backup', host: 'n1', code: 0, output: '' },
   event(20, 'volume.finished', 'the import of volume shop_db on n1 has finished'),
@@ -68,6 +70,7 @@ const sound: Record<string, Entry[]> = {
   'an outage with an alert': [...outage, alert(150, 'HostDown')],
   'an outage without power': [...outage, fault(100, 120, blackout)],
   'the alerts of a power cut': [cut, round(), alert(45, 'MachineLost'), alert(45, 'QuorumAtRisk')],
+  'the alert of a failover, after several elections': [round(), failover, failoverAlert(95, 10_000)],
   'the rules of the running shop': [before, inventory('between', { rules: ['a', 'b'] })],
 }
 
@@ -97,6 +100,7 @@ const broken: Record<Assertion, Record<string, Entry[]>> = {
     ],
     'an alert about a site that is up': [...rows, round(), alert(20, 'HostDown')],
     'an alert about another machine': [cut, round(), alert(45, 'MachineLost', { machine: 'n2' })],
+    'an alert about another failover': [round(), failover, failoverAlert(30, 20_000)],
     'an alert that no fault explains': [cut, round(), alert(45, 'ClockSkew')],
   },
   recovery: { 'a service that stays blocked': [round('shop-db is blocked')] },

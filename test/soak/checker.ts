@@ -112,15 +112,19 @@ function* silentOutages(history: History): Iterable<Violation> {
   }
 }
 
-function possibleCauses(history: History, { rule, machine = '' }: Entry<'alert'>): Period[] {
+const copyTimeIn = (text: string): string | undefined => /the writes after (\S+Z)/.exec(text)?.[1]
+
+function possibleCauses(history: History, { rule, text, machine = '' }: Entry<'alert'>): Period[] {
   const faults = entriesOf(history, 'fault')
   if (siteRules.has(rule)) return outagesOf(history)
   if (rule === 'JangadaMachineLost' || rule === 'JangadaEngineFailing')
     return faults.filter(({ hosts }) => hosts.includes(machine))
+  // Each election delays an alert, so this one is matched by the loss that it names.
   if (rule === 'JangadaVolumeFailedOver')
     return entriesOf(history, 'event')
       .filter(({ name }) => name === 'volume.failed-over')
-      .map(({ atMs }) => ({ sinceMs: atMs, atMs }))
+      .filter((event) => copyTimeIn(event.text) === copyTimeIn(text))
+      .map(({ atMs }) => ({ sinceMs: atMs, atMs: Infinity }))
   return consequences.has(rule) ? entriesOf(history, 'round') : []
 }
 
