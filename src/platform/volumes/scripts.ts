@@ -110,6 +110,8 @@ function start({ text, args, isUnprivileged, writesOnly, reads }: Script) {
     '--pipe',
     '--collect',
     `--unit=${unit}`,
+    // The default is the command, which systemd 252 writes into the unit's file with its newlines.
+    '--description=Jangada volume operation',
     ...settings.map((setting) => `--property=${setting}`),
     ...shell.map((word) => word.split('$').join('$$')),
   ]
