@@ -61,8 +61,17 @@ await t.test('btrfs, tar and Docker, with the rights of the node', async (t) => 
     { timeoutMs: 280_000 },
   )
   t.equal(code, 0, 'fulfils the contract', { stdout, stderr })
-  const journal = await rack.sh('n1', ['journalctl', '--priority=warning', '--output=cat', '_PID=1'])
-  t.notMatch(journal, /jangada-volume-\S+\.service:\d+:/, 'systemd can read the units of the scripts')
+  const journal = await rack.sh('n1', [
+    'journalctl',
+    '--priority=warning',
+    '--output=cat',
+    '_PID=1',
+  ])
+  t.notMatch(
+    journal,
+    /jangada-volume-\S+\.service:\d+:/,
+    'systemd can read the units of the scripts',
+  )
 
   await t.test('a power cut frees the loop devices, and keeps what was flushed', async (t) => {
     const sh = (script: string) =>

@@ -70,7 +70,11 @@ const sound: Record<string, Entry[]> = {
   'an outage with an alert': [...outage, alert(150, 'HostDown')],
   'an outage without power': [...outage, fault(100, 120, blackout)],
   'the alerts of a power cut': [cut, round(), alert(45, 'MachineLost'), alert(45, 'QuorumAtRisk')],
-  'the alert of a failover, after several elections': [round(), failover, failoverAlert(95, 10_000)],
+  'the alert of a failover, after several elections': [
+    round(),
+    failover,
+    failoverAlert(95, 10_000),
+  ],
   'the rules of the running shop': [before, inventory('between', { rules: ['a', 'b'] })],
 }
 

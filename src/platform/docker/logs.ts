@@ -1,7 +1,8 @@
 /** Reads the output of containers from a Docker engine. */
 import { type FSWatcher, watch } from 'node:fs'
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import path from 'node:path'
+import { addAbortSignal } from 'node:stream'
 import type Docker from 'dockerode'
 import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
 import { setNewest } from '../../base/collections/set-newest.ts'
@@ -49,15 +50,19 @@ export class DockerLogs {
     const decoder = new LogDecoder((await this.#settingsOf(id)).hasTerminal)
     const since = (sinceUs / 1e6).toFixed(6)
     const url = `/containers/${id}/logs?stdout=1&stderr=1&timestamps=1&follow=${follow}&tail=${tail}&since=${since}`
+    const witness = new EngineWitness(this.#connection.socketPath, signal)
     try {
       for await (const chunk of readBody(this.#connection.socketPath, url, signal)) {
         const lines = decoder.push(chunk)
         if (lines.length > 0) yield lines
       }
-      // In HTTP/1.0, a crash of the engine looks like the normal end of the response. A ping tells the two apart.
-      for await (const _ of readBody(this.#connection.socketPath, '/_ping', signal));
+      // In HTTP/1.0, a crash of the engine looks like the normal end of the response.
+      if (!(await witness.stillAnswers()) && !signal.aborted)
+        throw new Error('it has stopped during its response')
     } catch (error) {
       throw engineError(error)
+    } finally {
+      witness.close()
     }
     const unfinished = signal.aborted ? [] : decoder.end()
     if (unfinished.length > 0) yield unfinished
@@ -100,6 +105,42 @@ export class DockerLogs {
     const settings = { hasTerminal: Config.Tty, file: LogPath }
     if (State.Status !== 'created') setNewest(this.#settings, Id, settings, containersMax)
     return settings
+  }
+}
+
+/**
+ * A connection to the engine's present process. A later connection would say nothing about that process: systemd keeps
+ * the socket open while the engine restarts, and the next process answers.
+ */
+class EngineWitness {
+  readonly #socket: Socket
+  readonly #closed: Promise<unknown>
+  #responses = ''
+
+  constructor(socketPath: string, signal: AbortSignal) {
+    // The option `signal` of `connect` would leave a listener on the signal (findings/node-socket-keeps-its-abort-listener.sh).
+    this.#socket = addAbortSignal(signal, connect({ path: socketPath })).setEncoding('latin1')
+    this.#socket.on('data', (text: string) => (this.#responses += text))
+    // An error shows as a missing response.
+    this.#socket.on('error', () => undefined)
+    this.#closed = new Promise((resolve) => this.#socket.once('close', resolve))
+    // A server may close a connection on which no request has arrived.
+    this.#ping('keep-alive')
+  }
+
+  /** Call this only once. False if the signal aborts first. */
+  async stillAnswers(): Promise<boolean> {
+    this.#ping('close')
+    await this.#closed
+    return this.#responses.match(/^HTTP\/1\.1 200 /gm)?.length === 2
+  }
+
+  close(): void {
+    this.#socket.destroy()
+  }
+
+  #ping(connection: 'keep-alive' | 'close'): void {
+    this.#socket.write(`HEAD /_ping HTTP/1.1\r\nHost: docker\r\nConnection: ${connection}\r\n\r\n`)
   }
 }
 

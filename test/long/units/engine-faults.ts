@@ -23,10 +23,14 @@ const faults = [
   'restart --no-block docker',
 ]
 
+const causedFaults: string[] = []
+
 /** Causes each kind of fault `rounds` times, and resolves when all engines answer again. */
 async function causeFaults(kinds: readonly string[], rounds: number): Promise<void> {
   for (const fault of Array.from({ length: rounds }, () => kinds).flat()) {
-    await rack.exec(random.pick(hosts), ['systemctl', ...fault.split(' ')])
+    const host = random.pick(hosts)
+    causedFaults.push(`${rack.clock.wallMs()} ${host}: ${fault}`)
+    await rack.exec(host, ['systemctl', ...fault.split(' ')])
     await sleep(rack.clock, 5000)
   }
   for (const host of hosts) await rack.hostUp(host)
@@ -46,6 +50,9 @@ await t.test('each row of a job gets its own result, and none fails', async (t) 
   t.same(
     lines.map((line) => (JSON.parse(line) as { output: string }).output),
     rows.map((row) => `${row}\n`),
+    'each row has its output',
+    // A row that ended while its engine was down is findings/docker-live-restore-loses-last-output.sh.
+    { causedFaults, withoutOutput: lines.filter((line) => line.includes('"output":""')) },
   )
 })
 

@@ -43,7 +43,10 @@ export function boundsOfKept(before: Sizes, after: Sizes): Bound[] {
       (usual) => usual + kibibyte * removedMachines,
     ],
     // Views share decoded records, so those of removed machines may count for any view of the machines.
-    [/^bytes of memory (Record|ChangeTracking)View\.#values/, (usual) => usual + kibibyte * removedMachines],
+    [
+      /^bytes of memory (Record|ChangeTracking)View\.#values/,
+      (usual) => usual + kibibyte * removedMachines,
+    ],
     // The audit log has a quota for each kind of entry, and the last uses of 10,000 tokens.
     [/^bytes of files audit\/\w+\//, () => 4 * mebibyte],
     [/^bytes of (files audit\/token-uses|memory AuditLog\.#uses)/, () => 10_000 * 100],
