@@ -8,6 +8,7 @@ import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
 import { dockerContainers } from '../../../src/platform/docker/docker.ts'
 import { engineSocket } from '../../../rack/host/engine.ts'
 import { rackDependencies } from '../../rack/dependencies.ts'
+import { allLines } from '../../support/fixed-logs.ts'
 
 t.setTimeout(300_000)
 
@@ -25,7 +26,7 @@ await t.test('reading the output fails if another dockerd has taken over', async
   await engine.start(id)
 
   const { signal } = new AbortController()
-  await Array.fromAsync(engine.logs(id, { follow: false }, signal))
+  await allLines(engine.logs(id, { follow: false }, signal))
   t.same(getEventListeners(signal, 'abort'), [], 'a complete read leaves no listener')
 
   const readWhileKilling = async (): Promise<void> => {
