@@ -47,5 +47,10 @@ await t.test('an import ends after the engine has crashed under its container', 
     'imported\n',
   )
   t.equal(await otherContainer(), before, 'other containers keep running')
-  t.match(await project.run('jangada events'), /shop_data, and was restarted/)
+  const version = await runOn(rack, owner, 'docker info --format "{{.ServerVersion}}"')
+  t.equal(
+    (await project.run('jangada events')).includes('shop_data, and was restarted'),
+    version.startsWith('20.10.'),
+    'only an engine with the fault is restarted',
+  )
 })
