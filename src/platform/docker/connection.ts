@@ -2,7 +2,7 @@
  * Sends requests to a Docker engine on a unix socket, most of them with a time limit. dockerode is loaded at
  * the first request, so that commands that do not use the engine start faster.
  */
-import { Agent } from 'node:http'
+import { Agent, type ClientRequest } from 'node:http'
 import { inspect } from 'node:util'
 import type Docker from 'dockerode'
 import { patientTimeoutMs } from '../../base/concurrency/patience.ts'
@@ -42,6 +42,23 @@ type ModemCallback = (error: unknown, response: unknown) => void
  */
 const briefDescription = { [inspect.custom]: () => '…' }
 
+/**
+ * docker-modem 5.0.7 listens for the errors of a request, but Node reports later ones on the response. This passes them
+ * on. Otherwise a call could remain open for ever, and not even its time limit would end it.
+ */
+function forwardResponseErrors(agent: Agent): Agent {
+  // Node calls this method for each request. Its types do not declare it.
+  const hooks = agent as Agent & { addRequest(request: ClientRequest, ...rest: unknown[]): void }
+  const addRequest = hooks.addRequest.bind(agent)
+  hooks.addRequest = (request, ...rest) => {
+    request.once('response', (response) => {
+      response.once('error', (error) => request.emit('error', error))
+    })
+    addRequest(request, ...rest)
+  }
+  return agent
+}
+
 export interface ConnectionOptions {
   readonly socketPath: string
   /** When it aborts, open requests end and later requests are refused. */
@@ -73,7 +90,8 @@ export class DockerConnection {
     this.#readTimeoutMs = readTimeoutMs ?? readTimeoutMsDefault
     this.socketPath = socketPath
     this.#signal = signal
-    this.#agent = Object.assign(new Agent({ keepAlive, timeout: idleMs }), briefDescription)
+    const agent = forwardResponseErrors(new Agent({ keepAlive, timeout: idleMs }))
+    this.#agent = Object.assign(agent, briefDescription)
     signal?.addEventListener('abort', () => this.#agent.destroy(), { once: true })
   }
 

@@ -1,6 +1,6 @@
 /**
  * `npm run test:long -- engine-faults [SEED]`: every five seconds, dockerd, containerd or the node of a random host is
- * killed or restarted. Meanwhile a job runs, and then a service gets requests. No row and no request may fail.
+ * killed or restarted. Meanwhile a job runs, a service gets requests, and a project is removed. None of them may fail.
  */
 import t from 'tap'
 import { SeededRandom } from '../../support/random.ts'
@@ -79,4 +79,20 @@ await t.test('a service keeps its containers, and answers every request', async 
     const request = `jangada compose exec --index ${index} api timeout 10 wget -qO- http://api/`
     t.match(await api.run(request), /\w/, `replica ${index} still resolves names`)
   }
+})
+
+await t.test('a project is removed although its engines restart during the stop', async (t) => {
+  const slow = projectOn(rack, 'slow')
+  await slow.write(
+    'compose.yaml',
+    `services:
+  slow: {image: "${busyboxImage}", command: sleep 1000, stop_grace_period: 15s, deploy: {mode: global}}`,
+  )
+  await slow.run('jangada compose up')
+  const removal = t.resolves(slow.run('jangada compose down'))
+  await sleep(rack.clock, 3000)
+  await causeFaults(faults, 1)
+  await removal
+  for (const host of hosts)
+    t.equal(await rack.sh(host, ['docker', 'ps', '-aq', '--filter=name=slow']), '', host)
 })
