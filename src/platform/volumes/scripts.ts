@@ -18,6 +18,11 @@ import { confined, type Sandbox, sandboxSettings } from './sandbox.ts'
 const errorCharactersMax = 600
 const bulkBytesMin = 8 * 2 ** 20
 const capSysAdmin = 1n << 21n
+/**
+ * A script confirms its success with a zero byte at the end of its error output. The exit code is not enough: if D-Bus
+ * or systemd restarts, systemd-run 252 exits with 0 while the service still runs.
+ */
+const confirmSuccess = ['/bin/sh', '-c', '"$@" && printf "\\0" >&2', 'sh']
 
 export interface Script extends Partial<Sandbox> {
   /** For messages: `cannot WHAT`. */
@@ -46,15 +51,17 @@ export async function* streamScript(script: Script): Bytes {
   signal?.throwIfAborted()
   const { child, stop } = start(script)
   let errors = ''
+  let isConfirmed = false
   const inputErrors: unknown[] = []
   const closed = once(child, 'close').then(
-    ([code]) => code === 0,
+    ([code]) => code === 0 && isConfirmed,
     (error: unknown) => {
       errors = describeError(error)
     },
   )
   child.stderr.on('data', (text: Buffer) => {
-    errors = (errors + text.toString()).slice(0, errorCharactersMax)
+    isConfirmed = text.at(-1) === 0
+    errors = (errors + text.toString().replaceAll('\0', '')).slice(0, errorCharactersMax)
   })
   const watched = async function* (): Bytes {
     try {
@@ -95,7 +102,7 @@ async function* maybeBulk(chunks: Bytes): Bytes {
 function start({ text, args, isUnprivileged, writesOnly, reads }: Script) {
   const script = ['/bin/sh', '-ec', text, 'sh', ...args]
   const sandbox = writesOnly === undefined ? undefined : { writesOnly, ...(reads && { reads }) }
-  const shell = sandbox === undefined ? script : confined(sandbox, script)
+  const shell = [...confirmSuccess, ...(sandbox === undefined ? script : confined(sandbox, script))]
   const unit = isUnprivileged || isPrivileged() ? undefined : `jangada-volume-${randomUUID()}`
   const settings = [
     'DefaultDependencies=no',
@@ -120,7 +127,9 @@ function start({ text, args, isUnprivileged, writesOnly, reads }: Script) {
   const stop = (): void => {
     // This also ends a service that systemd has not started yet.
     child.stdin.destroy()
-    if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
+    const hasExited = child.exitCode !== null || child.signalCode !== null
+    // A service can outlive systemd-run.
+    if (child.pid === undefined || (hasExited && unit === undefined)) return
     const [killer = '', ...target] =
       unit === undefined ? ['sh', '-c', `kill -KILL -${child.pid}`] : ['systemctl', 'stop', unit]
     runCommand(killer, target, { timeoutMs: 60_000 }).catch(() => {})
