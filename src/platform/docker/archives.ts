@@ -10,7 +10,7 @@ import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './connection.ts'
 import { faultDetails } from './errors.ts'
 import { tagImage } from './images.ts'
-import { jsonLines } from './streams.ts'
+import { bodyOf, jsonLines } from './streams.ts'
 
 /** A line of the engine's response to a build or a load. */
 interface EngineMessage {
@@ -222,6 +222,6 @@ const openStream = (
     const options = { ...request, isStream: true, statusCodes: { 200: true } }
     docker.modem.dial(options, (error, response) => {
       if (error) reject(error)
-      else resolve(response as AsyncIterable<Uint8Array>)
+      else resolve(bodyOf(response))
     })
   })

@@ -33,7 +33,7 @@ import { dockerAttach, dockerExec, dockerExecDetached } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
 import { DockerImages, tagImage } from './images.ts'
 import { DockerLogs } from './logs.ts'
-import { jsonLines } from './streams.ts'
+import { bodyOf, jsonLines } from './streams.ts'
 import { ContainerUsageReader } from '../host/kernel-usage.ts'
 import { engineError, isNotFoundError, isRuntimeUnavailable, statusOf } from './errors.ts'
 import { factsOf } from './volumes.ts'
@@ -270,7 +270,7 @@ class DockerEngine implements Containers {
     const stream = await this.#connection.call((docker) => docker.getEvents(options))
     yield { id: '', kind: 'subscribed' }
     try {
-      for await (const item of jsonLines(stream as AsyncIterable<Uint8Array>)) {
+      for await (const item of jsonLines(bodyOf(stream))) {
         const { Actor: actor, Action: action } = item as EngineEvent
         const id = actor?.ID
         if (id === undefined || action === undefined) continue

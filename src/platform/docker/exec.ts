@@ -116,9 +116,10 @@ export async function dockerAttach(
   nextExit.catch(() => undefined)
   return processOn(stream, hasTerminal, {
     resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),
-    // Wait for the exit, because a process may close its output before it ends. `nextExit` is only the fallback: it
-    // misses a short process that ended before the engine received the `next-exit` request.
-    exitCode: () => waitUntil('not-running').catch(() => nextExit),
+    // Wait for the exit, because a process may close its output before it ends. `nextExit` alone would miss a short
+    // process that ended before the engine received that request. But only it fails if the output has ended because
+    // the engine was restarted.
+    exitCode: () => Promise.race([nextExit, waitUntil('not-running').catch(() => nextExit)]),
   })
 }
 

@@ -10,7 +10,7 @@ import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { dockerHubKey } from './config.ts'
 import type { DockerConnection } from './connection.ts'
 import { engineError, faultDetails, isNotFoundError } from './errors.ts'
-import { jsonLines } from './streams.ts'
+import { bodyOf, jsonLines } from './streams.ts'
 import { type ContainerdFacts, readContainerdFacts } from '../engine/containerd.ts'
 import { readDiskSpace } from '../host/limits.ts'
 import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
@@ -54,7 +54,7 @@ export class DockerImages {
       const stream = await this.#connection.call((docker) =>
         docker.pull(reference, { abortSignal: timeouts.signal, ...(authconfig && { authconfig }) }),
       )
-      for await (const item of jsonLines(stream as AsyncIterable<Uint8Array>)) {
+      for await (const item of jsonLines(bodyOf(stream))) {
         const report = item as PullReport
         const failure = report.errorDetail?.message ?? report.error
         if (failure !== undefined) throw new Error(failure)

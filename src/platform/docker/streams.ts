@@ -2,6 +2,7 @@
 import { parseJson } from '../../base/encoding/parse-json.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ExecOutput } from '../../ports/engine/containers.ts'
+import { engineError } from './errors.ts'
 
 /** The maximum line length in an event stream or a pull response. The engine's lines are far shorter. */
 const lineLengthMax = 1024 * 1024
@@ -10,6 +11,15 @@ const lineLengthMax = 1024 * 1024
  */
 export const headerBytes = 8
 export const stderrStream = 2
+
+/** The bytes of a streamed response. Throws JGD_ENGINE_DOWN if the response breaks off. */
+export async function* bodyOf(response: unknown): AsyncGenerator<Uint8Array> {
+  try {
+    yield* response as AsyncIterable<Uint8Array>
+  } catch (error) {
+    throw engineError(error)
+  }
+}
 
 /** Yields one value for each line. Lines that are not JSON objects are skipped. */
 export async function* jsonLines(source: AsyncIterable<Uint8Array>): AsyncGenerator {

@@ -6,6 +6,8 @@
 import { getEventListeners } from 'node:events'
 import t from 'tap'
 import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
+import { dockerArchives } from '../../../src/platform/docker/archives.ts'
+import { DockerConnection } from '../../../src/platform/docker/connection.ts'
 import { dockerContainers } from '../../../src/platform/docker/docker.ts'
 import { engineSocket } from '../../../rack/host/engine.ts'
 import { rackDependencies } from '../../rack/dependencies.ts'
@@ -19,7 +21,8 @@ const name = `o${process.pid}`
 t.teardown(() => rackDown(deps, { name }))
 const rack = await rackUp(deps, { name, hosts: 1 })
 const { initPid } = await rack.status('n1')
-const engine = dockerContainers({ socketPath: engineSocket(initPid ?? 0), readTimeoutMs: 60_000 })
+const options = { socketPath: engineSocket(initPid ?? 0), readTimeoutMs: 60_000 }
+const engine = dockerContainers(options)
 const { signal } = new AbortController()
 
 /** The container reports SIGTERM, and keeps running. */
@@ -61,4 +64,24 @@ await t.test('so does a stop, and it can be repeated', { timeout: 90_000 }, asyn
 
   await engine.stop(id, 'SIGTERM', 1)
   t.ok(await engine.removeStopped(id))
+})
+
+await t.test('so does an attached session', { timeout: 90_000 }, async (t) => {
+  const id = await engine.create('attached', {
+    Image: 'busybox:jangada',
+    Cmd: ['sh', '-c', 'echo ready; sleep 20'],
+  })
+  const session = await engine.attach(id, undefined, signal)
+  await engine.start(id)
+  for await (const _ of session.output) await killEngine()
+  await t.rejects(session.exitCode(), { code: 'JGD_ENGINE_DOWN' })
+})
+
+await t.test('and a transfer, for which the image is not blamed', async (t) => {
+  const archive = dockerArchives(new DockerConnection(options)).save('busybox:jangada', signal)
+  const readWhileKilling = async (): Promise<void> => {
+    let killing: Promise<unknown> | undefined
+    for await (const _ of archive) await (killing ??= killEngine())
+  }
+  await t.rejects(readWhileKilling(), { code: 'JGD_ENGINE_DOWN' })
 })
