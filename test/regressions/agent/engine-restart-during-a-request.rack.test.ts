@@ -80,8 +80,11 @@ await t.test('so does an attached session', { timeout: 90_000 }, async (t) => {
 await t.test('and a transfer, for which the image is not blamed', async (t) => {
   const archive = dockerArchives(new DockerConnection(options)).save('busybox:jangada', signal)
   const readWhileKilling = async (): Promise<void> => {
-    let killing: Promise<unknown> | undefined
-    for await (const _ of archive) await (killing ??= killEngine())
+    let isKilled = false
+    for await (const _ of archive) {
+      if (!isKilled) await killEngine()
+      isKilled = true
+    }
   }
   await t.rejects(readWhileKilling(), { code: 'JGD_ENGINE_DOWN' })
 })
