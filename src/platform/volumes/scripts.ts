@@ -52,9 +52,11 @@ export async function* streamScript(script: Script): Bytes {
   const { child, stop } = start(script)
   let errors = ''
   let isConfirmed = false
+  // Node closes the input when the child exits, which a service that still runs takes for the end.
+  let hasAllInput = input === undefined
   const inputErrors: unknown[] = []
   const closed = once(child, 'close').then(
-    ([code]) => code === 0 && isConfirmed,
+    ([code]) => code === 0 && isConfirmed && hasAllInput,
     (error: unknown) => {
       errors = describeError(error)
     },
@@ -66,6 +68,7 @@ export async function* streamScript(script: Script): Bytes {
   const watched = async function* (): Bytes {
     try {
       if (input !== undefined) yield* maybeBulk(input)
+      hasAllInput = true
     } catch (error) {
       inputErrors.push(error)
       stop()
@@ -86,7 +89,7 @@ export async function* streamScript(script: Script): Bytes {
   signal?.throwIfAborted()
   if (inputErrors.length > 0) throw inputErrors[0]
   const cause = [...new Set(errors.trim().split('\n'))].join('; ')
-  if (!(await closed)) throw failure(what, cause)
+  if (!(await closed)) throw failure(what, cause || 'it was interrupted')
   if (script.isStrict && /^tar: /m.test(errors)) throw incomplete(what, cause)
 }
 
