@@ -49,6 +49,9 @@ export async function* readJournal(
   const child = startJournalctl(unit, options, signal)
   let failure: unknown
   child.on('error', (error) => (failure = error))
+  const ending = new Promise((resolve) =>
+    child.once('close', (code, kill) => resolve(kill ?? code)),
+  )
   try {
     let rest = ''
     for await (const chunk of child.stdout?.setEncoding('utf8') ?? []) {
@@ -57,10 +60,11 @@ export async function* readJournal(
       const lines = entries.flatMap(linesOfEntry)
       if (lines.length > 0) yield lines
     }
+    if (child.pid === undefined) failure ??= 'the process cannot be started'
+    else if ((await ending) !== 0) failure ??= `it has ended with ${String(await ending)}`
   } finally {
     child.kill()
   }
-  if (child.pid === undefined) failure ??= 'the process cannot be started'
   if (failure !== undefined && !signal.aborted) {
     throw new JangadaError('JGD_COMMAND_FAILED', `cannot run journalctl: ${describeError(failure)}`)
   }
