@@ -1,8 +1,9 @@
 /**
  * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
  */
+import { setMaxListeners } from 'node:events'
 import type Docker from 'dockerode'
-import type { ContainerFacts, ContainerHealth, ImageFacts } from '../../base/units/engine-facts.ts'
+import type { ContainerFacts, ImageFacts } from '../../base/units/engine-facts.ts'
 import { EngineRefusal, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
 import type {
@@ -31,6 +32,7 @@ import {
 import type { TerminalSize } from '../../ports/terminal.ts'
 import { dockerAttach, dockerExec, dockerExecDetached } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
+import { readHealth, StalledHealthChecks } from './health.ts'
 import { DockerImages, tagImage } from './images.ts'
 import { DockerLogs } from './logs.ts'
 import { bodyOf, jsonLines } from './streams.ts'
@@ -69,8 +71,6 @@ const killTimeoutMs = 30_000
  * that containerd stays down.
  */
 const runtimeFailuresMax = 40
-/** How many characters to keep from a health check's output. The engine has the same limit. */
-const healthOutputMax = 4096
 
 /**
  * Requests that show whether parts of the engine hang. Observed with Docker 20.10:
@@ -133,7 +133,10 @@ class DockerEngine implements Containers {
   readonly #unpooledConnection: DockerConnection
   readonly #images: DockerImages
   readonly #logs: DockerLogs
+  readonly #stalledChecks: StalledHealthChecks
   readonly #allowsRestart: boolean
+  /** Set by `info`. */
+  #version = ''
   #liveRestore = false
   /** The number of successful container starts. */
   #startCount = 0
@@ -168,6 +171,7 @@ class DockerEngine implements Containers {
     this.#unpooledConnection = unpooledConnection
     this.#images = images
     this.#logs = new DockerLogs(connection, root)
+    this.#stalledChecks = new StalledHealthChecks(connection)
     this.#root = root
     this.#allowsRestart = allowsRestart
   }
@@ -176,13 +180,14 @@ class DockerEngine implements Containers {
     const info = await this.#unpooledConnection.info()
     this.#containerd = await readContainerdFacts(this.#root)
     this.#images.setDataDirectories(info, this.#containerd)
+    this.#version = String(info.ServerVersion)
     this.#liveRestore = info.LiveRestoreEnabled === true
     this.#settings = await readEngineSettings(this.#root)
     const firewall = info.FirewallBackend as { Driver?: string } | undefined
     return {
       id: String(info.ID),
       name: String(info.Name),
-      version: String(info.ServerVersion),
+      version: this.#version,
       liveRestore: this.#liveRestore,
       cpus: Number(info.NCPU),
       memoryBytes: Number(info.MemTotal),
@@ -269,6 +274,11 @@ class DockerEngine implements Containers {
     const options = { filters, abortSignal: signal } as Docker.GetEventsOptions
     const stream = await this.#connection.call((docker) => docker.getEvents(options))
     yield { id: '', kind: 'subscribed' }
+    const ended = new AbortController()
+    // Each running container has a timer that listens to this signal.
+    setMaxListeners(0, ended.signal)
+    if (StalledHealthChecks.occurIn(this.#version))
+      void this.#stalledChecks.resume(`${label}=${value}`, ended.signal)
     try {
       for await (const item of jsonLines(bodyOf(stream))) {
         const { Actor: actor, Action: action } = item as EngineEvent
@@ -284,6 +294,7 @@ class DockerEngine implements Containers {
     } catch {
       // The connection broke or `signal` aborted: either way this stream is over.
     } finally {
+      ended.abort()
       this.#announcedExits.forgetExits()
     }
   }
@@ -529,7 +540,7 @@ class DockerEngine implements Containers {
       )
       this.#logs.rememberSettings(inspection)
       this.#announcedExits.noteInspection(inspection)
-      const facts = await this.#addReportedBy(toFacts(inspection))
+      const facts = await this.#addReportedBy(toFacts(this.#stalledChecks.hidePause(inspection)))
       // The result is not cached if an event has arrived since the request.
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
       return facts
@@ -648,7 +659,7 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
     exitCode: hasEnded ? inspection.State.ExitCode : undefined,
     startedAtMs: readTime(inspection.State.StartedAt),
     finishedAtMs: hasEnded ? readTime(inspection.State.FinishedAt) : undefined,
-    ...(state === 'running' ? readHealth(inspection.State.Health) : {}),
+    ...(state === 'running' ? readHealth(inspection) : {}),
     ...(hasEnded && inspection.State.OOMKilled ? { isOutOfMemory: true } : {}),
     ...stopSignalOf(inspection.Config),
     ...(memoryLimitBytes > 0 ? { memoryLimitBytes } : {}),
@@ -695,12 +706,6 @@ function volumesOf(
   }
 }
 
-const healthStates: ReadonlySet<string> = new Set<ContainerHealth['status']>([
-  'starting',
-  'healthy',
-  'unhealthy',
-])
-
 /**
  * Events are lost while the agent reconnects to a busy engine, so outdated facts must be detected from the container
  * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`.
@@ -711,18 +716,6 @@ function matchesListEntry(
 ): boolean {
   const health = /(starting|healthy|unhealthy)\)$/.exec(Status)?.[1]
   return facts?.state === State && (health === undefined || facts.health?.status === health)
-}
-
-/** The engine reports the status `none` for a container without a health check. */
-function readHealth(
-  health: Docker.ContainerInspectInfo['State']['Health'],
-): Pick<ContainerFacts, 'health'> {
-  if (health === undefined || !healthStates.has(health.Status)) return {}
-  // After `docker pause`, the engine reports a container as unhealthy until its next check, although none failed.
-  const isUnchecked = health.Status === 'unhealthy' && health.FailingStreak === 0
-  const status = isUnchecked ? 'starting' : (health.Status as ContainerHealth['status'])
-  const output = health.Log?.at(-1)?.Output ?? ''
-  return { health: { status, output: output.slice(0, healthOutputMax) } }
 }
 
 /** Undefined for "never", which the engine writes as the year 1. */

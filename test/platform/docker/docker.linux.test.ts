@@ -34,7 +34,7 @@ class ScriptedEngine {
   readonly startErrors: string[] = []
   /** The result of the health checks of all containers. Undefined if they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
-  failedChecks = 1
+  failedChecks = 3
   hostConfig: object = {}
   /** The time until the engine confirms a signal. */
   signalMs = 0

@@ -1,0 +1,120 @@
+/** Reads the results of health checks, and keeps the checks running when dockerd restarts. */
+import { setTimeout } from 'node:timers/promises'
+import type Docker from 'dockerode'
+import type { ContainerFacts } from '../../base/units/engine-facts.ts'
+import type { DockerConnection } from './connection.ts'
+import { isNotFoundError, statusOf } from './errors.ts'
+
+type Inspection = Docker.ContainerInspectInfo
+
+/** How many characters to keep from a health check's output. The engine has the same limit. */
+const outputMax = 4096
+/** The engine's defaults, which an inspection shows as 0 or not at all. */
+const defaults = { retries: 3, intervalNs: 30e9, timeoutNs: 30e9 }
+/** What a busy engine may need in addition, to begin a check or to end a pause. Also the time before a retry. */
+const delayMs = 5000
+
+/**
+ * The engine's status is wrong until the next check after two events: `docker pause` sets it to `unhealthy`, and a
+ * restart of Docker 25 or later sets it to `starting` (moby/moby#47051). So the recent checks decide.
+ */
+export function readHealth({ State, Config }: Inspection): Pick<ContainerFacts, 'health'> {
+  const { Health: health } = State
+  if (health === undefined || health.Status === 'none') return {}
+  const retries = Config.Healthcheck?.Retries || defaults.retries
+  const output = (health.Log?.at(-1)?.Output ?? '').slice(0, outputMax)
+  if (health.Status === 'unhealthy' && health.FailingStreak >= retries)
+    return { health: { status: 'unhealthy', output } }
+  // The log also has the checks of earlier runs.
+  const hasPassed = (health.Log ?? [])
+    .slice(-retries)
+    .some(
+      ({ Start, ExitCode }) => ExitCode === 0 && Date.parse(Start) >= Date.parse(State.StartedAt),
+    )
+  const status = health.Status === 'healthy' || hasPassed ? 'healthy' : 'starting'
+  return { health: { status, output } }
+}
+
+/**
+ * Before Docker 23, the containers that outlive a dockerd are never checked again, and keep their last status
+ * (moby/moby#41871). The engine resumes a container's checks at the end of a pause, so this class causes a short one.
+ */
+export class StalledHealthChecks {
+  readonly #connection: DockerConnection
+  readonly #pausing = new Set<string>()
+
+  constructor(connection: DockerConnection) {
+    this.#connection = connection
+  }
+
+  static occurIn(engineVersion: string): boolean {
+    return Number.parseInt(engineVersion, 10) < 23
+  }
+
+  /** Shows a container as running during a pause that `resume` has caused. */
+  hidePause(inspection: Inspection): Inspection {
+    const { Id, State } = inspection
+    if (State.Status !== 'paused' || !this.#pausing.has(Id)) return inspection
+    return { ...inspection, State: { ...State, Status: 'running' } }
+  }
+
+  /**
+   * Call this after connecting to the engine. Resolves when a new check was seen for each running container with the
+   * label (`NAME=VALUE`), or when `signal` aborts. Never rejects.
+   */
+  async resume(label: string, signal: AbortSignal): Promise<void> {
+    const filters = { label: [label], health: ['starting', 'healthy', 'unhealthy'] }
+    let rows: readonly Docker.ContainerInfo[] | undefined
+    while (rows === undefined && (await sleep(delayMs, signal))) {
+      rows = await this.#connection
+        .read((docker, abortSignal) => docker.listContainers({ filters, abortSignal }))
+        .catch(() => undefined)
+    }
+    await Promise.all((rows ?? []).map(({ Id }) => this.#resumeOne(Id, signal)))
+  }
+
+  async #resumeOne(id: string, signal: AbortSignal): Promise<void> {
+    let firstSeen: string | undefined
+    let waitMs = 0
+    while (await sleep(waitMs, signal)) {
+      try {
+        const { State, Config } = await this.#connection.read((docker, abortSignal) =>
+          docker.getContainer(id).inspect({ abortSignal }),
+        )
+        const lastCheck = State.Health?.Log?.at(-1)?.End ?? 'none'
+        if (State.Status !== 'running' || lastCheck !== (firstSeen ?? lastCheck)) return
+        if (firstSeen !== undefined) await this.#pauseBriefly(id, signal)
+        firstSeen = lastCheck
+        const { Interval, Timeout } = Config.Healthcheck ?? {}
+        waitMs =
+          ((Interval || defaults.intervalNs) + (Timeout || defaults.timeoutNs)) / 1e6 + delayMs
+      } catch (error) {
+        if (isNotFoundError(error)) return
+        waitMs = delayMs
+      }
+    }
+  }
+
+  /**
+   * Uses `docker commit`, which pauses the container before it refuses an unknown instruction. That takes about 30 ms.
+   * With `pause` and `unpause`, the container would stay paused if this process ended between the two.
+   */
+  async #pauseBriefly(id: string, signal: AbortSignal): Promise<void> {
+    this.#pausing.add(id)
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).commit({ pause: true, changes: 'NOTHING', abortSignal }),
+      )
+    } catch (error) {
+      if (statusOf(error) === undefined) throw error
+    } finally {
+      // containerd reports the pause late, and the engine then shows it once more.
+      await sleep(delayMs, signal)
+      this.#pausing.delete(id)
+    }
+  }
+}
+
+/** Resolves with false if `signal` aborts. Node's timers accept 24 days at most. */
+const sleep = (ms: number, signal: AbortSignal): Promise<boolean> =>
+  setTimeout(Math.min(ms, 2 ** 31 - 1), true, { signal }).catch(() => false)
