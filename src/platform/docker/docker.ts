@@ -32,7 +32,7 @@ import {
 import type { TerminalSize } from '../../ports/terminal.ts'
 import { dockerAttach, dockerExec, dockerExecDetached } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
-import { readHealth, StalledHealthChecks } from './health.ts'
+import { HealthResults, StalledHealthChecks } from './health.ts'
 import { DockerImages, tagImage } from './images.ts'
 import { DockerLogs } from './logs.ts'
 import { bodyOf, jsonLines } from './streams.ts'
@@ -159,6 +159,7 @@ class DockerEngine implements Containers {
    */
   readonly #pendingInspections = new Map<string, symbol>()
   readonly #announcedExits = new AnnouncedExits()
+  readonly #healthResults = new HealthResults()
 
   constructor(
     connection: DockerConnection,
@@ -535,12 +536,15 @@ class DockerEngine implements Containers {
     const token = Symbol(id)
     this.#pendingInspections.set(id, token)
     try {
-      const inspection = await this.#connection.read((docker, abortSignal) =>
-        docker.getContainer(id).inspect({ abortSignal }),
+      const inspection = this.#stalledChecks.hidePause(
+        await this.#connection.read((docker, abortSignal) =>
+          docker.getContainer(id).inspect({ abortSignal }),
+        ),
       )
       this.#logs.rememberSettings(inspection)
       this.#announcedExits.noteInspection(inspection)
-      const facts = await this.#addReportedBy(toFacts(this.#stalledChecks.hidePause(inspection)))
+      const health = this.#healthResults.read(inspection)
+      const facts = await this.#addReportedBy({ ...toFacts(inspection), ...health })
       // The result is not cached if an event has arrived since the request.
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
       return facts
@@ -659,7 +663,6 @@ function toFacts(inspection: Docker.ContainerInspectInfo): ContainerFacts {
     exitCode: hasEnded ? inspection.State.ExitCode : undefined,
     startedAtMs: readTime(inspection.State.StartedAt),
     finishedAtMs: hasEnded ? readTime(inspection.State.FinishedAt) : undefined,
-    ...(state === 'running' ? readHealth(inspection) : {}),
     ...(hasEnded && inspection.State.OOMKilled ? { isOutOfMemory: true } : {}),
     ...stopSignalOf(inspection.Config),
     ...(memoryLimitBytes > 0 ? { memoryLimitBytes } : {}),

@@ -1,7 +1,8 @@
 /** Reads the results of health checks, and keeps the checks running when dockerd restarts. */
 import { setTimeout } from 'node:timers/promises'
 import type Docker from 'dockerode'
-import type { ContainerFacts } from '../../base/units/engine-facts.ts'
+import { setNewest } from '../../base/collections/set-newest.ts'
+import type { ContainerFacts, ContainerHealth } from '../../base/units/engine-facts.ts'
 import type { DockerConnection } from './connection.ts'
 import { isNotFoundError, statusOf } from './errors.ts'
 
@@ -9,30 +10,41 @@ type Inspection = Docker.ContainerInspectInfo
 
 /** How many characters to keep from a health check's output. The engine has the same limit. */
 const outputMax = 4096
+/** How many checks an inspection shows. */
+const logLengthMax = 5
+/** Maximum number of containers whose status is remembered. */
+const containersMax = 4096
 /** The engine's defaults, which an inspection shows as 0 or not at all. */
 const defaults = { retries: 3, intervalNs: 30e9, timeoutNs: 30e9 }
 /** What a busy engine may need in addition, to begin a check or to end a pause. Also the time before a retry. */
 const delayMs = 5000
 
 /**
- * The engine's status is wrong until the next check after two events: `docker pause` sets it to `unhealthy`, and a
- * restart of Docker 25 or later sets it to `starting` (moby/moby#47051). So the recent checks decide.
+ * The engine forgets a container's health until its next check: `docker pause` sets the status to `unhealthy`, and a restart
+ * of Docker 25 or later sets it to `starting` (moby/moby#47051). Requests would stop going to a healthy container. So the
+ * earlier result remains until checks contradict it.
  */
-export function readHealth({ State, Config }: Inspection): Pick<ContainerFacts, 'health'> {
-  const { Health: health } = State
-  if (health === undefined || health.Status === 'none') return {}
-  const retries = Config.Healthcheck?.Retries || defaults.retries
-  const output = (health.Log?.at(-1)?.Output ?? '').slice(0, outputMax)
-  if (health.Status === 'unhealthy' && health.FailingStreak >= retries)
-    return { health: { status: 'unhealthy', output } }
-  // The log also has the checks of earlier runs.
-  const hasPassed = (health.Log ?? [])
-    .slice(-retries)
-    .some(
-      ({ Start, ExitCode }) => ExitCode === 0 && Date.parse(Start) >= Date.parse(State.StartedAt),
-    )
-  const status = health.Status === 'healthy' || hasPassed ? 'healthy' : 'starting'
-  return { health: { status, output } }
+export class HealthResults {
+  /** Keyed by container: its latest status, and the start of that run. */
+  readonly #results = new Map<string, { status: ContainerHealth['status']; startedAt: string }>()
+
+  read({ Id, State, Config }: Inspection): Pick<ContainerFacts, 'health'> {
+    const { Health: health, StartedAt: startedAt } = State
+    if (State.Status !== 'running' || health === undefined || health.Status === 'none') return {}
+    const retries = Config.Healthcheck?.Retries || defaults.retries
+    const log = health.Log ?? []
+    // The failing streak leaves out the checks of the start period, which also begins again.
+    const failedInLog = log.length - 1 - log.findLastIndex(({ ExitCode }) => ExitCode === 0)
+    const earlier = this.#results.get(Id)
+
+    let status = earlier?.startedAt === startedAt ? earlier.status : 'starting'
+    if (status === 'healthy' && failedInLog >= Math.min(retries, logLengthMax)) status = 'starting'
+    if (health.Status === 'healthy') status = 'healthy'
+    if (health.Status === 'unhealthy' && health.FailingStreak >= retries) status = 'unhealthy'
+
+    setNewest(this.#results, Id, { status, startedAt }, containersMax)
+    return { health: { status, output: (log.at(-1)?.Output ?? '').slice(0, outputMax) } }
+  }
 }
 
 /**
