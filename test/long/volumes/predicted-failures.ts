@@ -72,7 +72,9 @@ const eventually = (what: string, holds: () => Promise<boolean>) =>
 async function containersOn(hosts: readonly string[]) {
   const found: { host: string; id: string; service: string }[] = []
   for (const host of hosts) {
-    const listing = await shell(host, `docker ps --format '{{.ID}} {{.Labels}}'`)
+    // A hook's container would pass for the replacement that follows it.
+    const list = `docker ps --format '{{.ID}} {{.Names}} {{.Labels}}' | sed '/\\.pre-start-/d'`
+    const listing = await shell(host, list)
     for (const [, id = '', name] of listing.matchAll(/^(\w+) .*jangada.unit=([\w-]+@?)/gm))
       found.push({ host, id, service: `${name}.service` })
   }
