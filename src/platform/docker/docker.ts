@@ -711,7 +711,8 @@ function volumesOf(
 
 /**
  * Events are lost while the agent reconnects to a busy engine, so outdated facts must be detected from the container
- * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`.
+ * list. The list reports health only as human-readable text, such as `Up 2 seconds (health: starting)`. While
+ * `HealthResults` overrules the engine, each listing inspects the container, because no event would announce a change.
  */
 function matchesListEntry(
   { State, Status }: Docker.ContainerInfo,

@@ -7,6 +7,7 @@ import type { DockerConnection } from './connection.ts'
 import { isNotFoundError, statusOf } from './errors.ts'
 
 type Inspection = Docker.ContainerInspectInfo
+type Status = ContainerHealth['status']
 
 /** How many characters to keep from a health check's output. The engine has the same limit. */
 const outputMax = 4096
@@ -18,6 +19,8 @@ const containersMax = 4096
 const defaults = { retries: 3, intervalNs: 30e9, timeoutNs: 30e9 }
 /** What a busy engine may need in addition, to begin a check or to end a pause. Also the time before a retry. */
 const delayMs = 5000
+/** The time between two containers, so that the engine does not get hundreds of requests at once. */
+const staggerMs = 100
 
 /**
  * The engine forgets a container's health until its next check: `docker pause` sets the status to `unhealthy`, and a restart
@@ -26,25 +29,45 @@ const delayMs = 5000
  */
 export class HealthResults {
   /** Keyed by container: its latest status, and the start of that run. */
-  readonly #results = new Map<string, { status: ContainerHealth['status']; startedAt: string }>()
+  readonly #results = new Map<string, { status: Status; startedAt: string }>()
 
-  read({ Id, State, Config }: Inspection): Pick<ContainerFacts, 'health'> {
+  read(inspection: Inspection): Pick<ContainerFacts, 'health'> {
+    const { Id, State } = inspection
     const { Health: health, StartedAt: startedAt } = State
-    if (State.Status !== 'running' || health === undefined || health.Status === 'none') return {}
-    const retries = Config.Healthcheck?.Retries || defaults.retries
-    const log = health.Log ?? []
-    // The failing streak leaves out the checks of the start period, which also begins again.
-    const failedInLog = log.length - 1 - log.findLastIndex(({ ExitCode }) => ExitCode === 0)
+    if (health === undefined || health.Status === 'none') return {}
+    const output = (health.Log?.at(-1)?.Output ?? '').slice(0, outputMax)
+    // It cannot serve, but has not failed either.
+    if (State.Status === 'paused') return { health: { status: 'starting', output } }
+    if (State.Status !== 'running') return {}
     const earlier = this.#results.get(Id)
-
-    let status = earlier?.startedAt === startedAt ? earlier.status : 'starting'
-    if (status === 'healthy' && failedInLog >= Math.min(retries, logLengthMax)) status = 'starting'
-    if (health.Status === 'healthy') status = 'healthy'
-    if (health.Status === 'unhealthy' && health.FailingStreak >= retries) status = 'unhealthy'
-
+    const status = decide(
+      inspection,
+      earlier?.startedAt === startedAt ? earlier.status : 'starting',
+    )
     setNewest(this.#results, Id, { status, startedAt }, containersMax)
-    return { health: { status, output: (log.at(-1)?.Output ?? '').slice(0, outputMax) } }
+    return { health: { status, output } }
   }
+}
+
+function decide({ State, Config }: Inspection, earlier: Status): Status {
+  const { Status: shown, FailingStreak: streak = 0, Log: log } = State.Health ?? {}
+  const startedMs = Date.parse(State.StartedAt)
+  // The log also has the checks of earlier runs.
+  const checks = (log ?? []).filter(({ Start }) => Date.parse(Start) >= startedMs)
+  const last = checks.at(-1)
+  if (shown === 'healthy' || last?.ExitCode === 0) return 'healthy'
+
+  // After a pause, the engine counts the failures of the start period too.
+  const startPeriodMs = (Config.Healthcheck?.StartPeriod ?? 0) / 1e6
+  const isInStartPeriod = last !== undefined && Date.parse(last.Start) < startedMs + startPeriodMs
+  const hasPassed = checks.some(({ ExitCode }) => ExitCode === 0)
+  if (earlier === 'starting' && isInStartPeriod && !hasPassed) return 'starting'
+
+  const retries = Config.Healthcheck?.Retries || defaults.retries
+  if (shown === 'unhealthy' && streak >= retries) return 'unhealthy'
+  // After its restart, the engine begins another start period, in which it counts no failures.
+  const failures = checks.length - 1 - checks.findLastIndex(({ ExitCode }) => ExitCode === 0)
+  return earlier === 'healthy' && failures >= Math.min(retries, logLengthMax) ? 'starting' : earlier
 }
 
 /**
@@ -82,12 +105,12 @@ export class StalledHealthChecks {
         .read((docker, abortSignal) => docker.listContainers({ filters, abortSignal }))
         .catch(() => undefined)
     }
-    await Promise.all((rows ?? []).map(({ Id }) => this.#resumeOne(Id, signal)))
+    await Promise.all((rows ?? []).map(({ Id }, at) => this.#resumeOne(Id, at * staggerMs, signal)))
   }
 
-  async #resumeOne(id: string, signal: AbortSignal): Promise<void> {
+  async #resumeOne(id: string, firstWaitMs: number, signal: AbortSignal): Promise<void> {
     let firstSeen: string | undefined
-    let waitMs = 0
+    let waitMs = firstWaitMs
     while (await sleep(waitMs, signal)) {
       try {
         const { State, Config } = await this.#connection.read((docker, abortSignal) =>
