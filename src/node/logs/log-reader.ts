@@ -115,6 +115,8 @@ class LogReader {
   readonly #sources = new Map<string, LogSource>()
   /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
   readonly #active = new Set<LogSource>()
+  /** The sources whose unit had a new placement elsewhere when the request began. */
+  readonly #replaced = new Set<LogSource>()
   /** Keyed by unit: the notice text for a unit that will not run again. Covers only units that the query names. */
   readonly #ended = new Map<string, string>()
   #hasSkipped = false
@@ -135,7 +137,9 @@ class LogReader {
     const { clock, signal } = this.#context
     try {
       const placed = await this.#addPlacedSources(units)
-      const placements = placed.map(({ unit, machine }) => ({ unit, machineName: machine.name }))
+      const placements = placed
+        .filter((source) => !this.#replaced.has(source))
+        .map(({ unit, machine }) => ({ unit, machineName: machine.name }))
       yield [{ kind: 'start', placements }, ...notices, ...this.#unplacedNotices(units, placed)]
       this.#inBackground(this.#readAll(units, placed).then(() => this.#stop.abort()))
       while (!signal.aborted) {
@@ -199,6 +203,10 @@ class LogReader {
     for (const { unit, machine } of this.#selection.placements) {
       const source = await this.#addSource(byName.get(unit), machine)
       if (source !== undefined) source.isExpected = true
+    }
+    for (const { unit, machine } of this.#selection.replacedPlacements(units)) {
+      const source = this.#sources.get(`${machine}/${unit}`)
+      if (source !== undefined) this.#replaced.add(source)
     }
     return [...this.#sources.values()]
   }
@@ -287,6 +295,7 @@ class LogReader {
    */
   async #readBacklog(source: LogSource, finder: CopyFinder, isGuess = false): Promise<void> {
     const { unit, isExpected: isPlaced } = source
+    const isCurrent = isPlaced && !this.#replaced.has(source)
     const share = Math.floor(backlogSizeMax / this.#sources.size)
     const sizeMax = isPlaced ? share : Math.min(share, earlierSizeMax)
     const emit = this.#emitter(source)
@@ -297,10 +306,10 @@ class LogReader {
     const own = await source.readBacklog(sizeMax, () => this.#collector.onProgress())
     if (source.isFailing) {
       const copies = await source.readCopies(finder, sizeMax, isGuess)
-      this.#collector.add({ ...copies, unit, isCurrent: isPlaced, emit })
+      this.#collector.add({ ...copies, unit, isCurrent, emit })
       return follow()
     }
-    this.#collector.add({ ...own, unit, isCurrent: isPlaced, emit })
+    this.#collector.add({ ...own, unit, isCurrent, emit })
     follow()
     if (own.lines.length >= this.#query.tail) return
     const copies = await source.readCopies(finder, sizeMax)

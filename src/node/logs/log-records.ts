@@ -9,7 +9,8 @@ const startSchema = Type.Object(
   {
     kind: Type.Literal('start'),
     placements: Type.Array(Type.Object({ unit, machineName }), {
-      description: 'Where the units are placed now. Lines may also come from other machines.',
+      description:
+        'Where the units are placed now. A unit that moves is listed with its new machine. Lines may also come from other machines.',
     }),
   },
   { title: 'LogStart', description: 'The first item.' },

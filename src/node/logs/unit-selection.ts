@@ -21,6 +21,7 @@ import { RecordView } from '../cluster-state/record-view.ts'
 import type { LogsContext, LogSubject } from './log-source.ts'
 import { sourcesMax } from './messages.ts'
 import { timeSlicedReader } from '../cluster-state/record-access.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { readUnit } from '../cluster-state/units.ts'
 
 /** Patterns are limited, because each one is matched against every unit name. */
@@ -51,6 +52,11 @@ export interface SelectedUnit extends LogSubject {
   /** For a job instance that has ended: the machines that failed while it ran there. */
   readonly interruptedOn: readonly string[]
 }
+
+export type SelectedPlacement = Pick<
+  PlacementRecord,
+  'unit' | 'machine' | 'ended' | 'moving' | 'displaced'
+>
 
 export const tooManySourcesError = (): JangadaError =>
   new JangadaError('JGD_TOO_LARGE', `one request reads at most ${sourcesMax} units or containers`, {
@@ -95,7 +101,7 @@ export class UnitSelection {
   }
 
   /** Empty until `list` is called. May include units that the client is not allowed to read. */
-  get placements(): readonly Pick<PlacementRecord, 'unit' | 'machine' | 'ended'>[] {
+  get placements(): readonly SelectedPlacement[] {
     const { values } = this.#placements
     if (this.#urls.length === 0) return values
     const proxies = values.filter(({ unit }) => isProxyUnit(unit))
@@ -103,6 +109,20 @@ export class UnitSelection {
       ...values.filter(({ unit }) => this.#matches(unit)),
       ...this.#urls.flatMap((unit) => proxies.map(({ machine }) => ({ unit, machine }))),
     ]
+  }
+
+  /**
+   * The placements that the units are moving away from. A unit keeps its old placement until it runs on its new machine.
+   * Each unit that is not global has exactly one placement besides these, if it has any.
+   */
+  replacedPlacements(units: readonly SelectedUnit[]): readonly SelectedPlacement[] {
+    const byUnit = Map.groupBy(this.placements, ({ unit }) => unit)
+    return units.flatMap(({ name, record }) => {
+      if (record === undefined || unitFileOf(record).isGlobal) return []
+      const own = byUnit.get(name) ?? []
+      const staying = own.find(({ moving, displaced }) => !moving && !displaced) ?? own[0]
+      return own.filter((placement) => placement !== staying)
+    })
   }
 
   /** Reads the placements, and resolves with the units that may have output. Rejects with JGD_TOO_LARGE. */

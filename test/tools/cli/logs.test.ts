@@ -30,6 +30,23 @@ t.test('the lines of several units are merged, and each line has a prefix', asyn
   t.equal((await jangada('logs post* -t')).out, 'postgres n2 | 1970-01-01T00:00:00.002Z ready\n')
 })
 
+t.test('a unit that is placed twice during a move is printed like any single unit', async (t) => {
+  const past = (_unit: string, machine: string) =>
+    machine === ids.n1 ? linesOf(['one', 'two', 'three']) : linesOf(['new'], 1000)
+  const { node, jangada } = await makeTestCluster(t, { logs: fixedLogs({ past }) })
+  await node.ask('PUT', '/v1/units/web.service', { file: unitFile(), desired: 'launched' })
+  node.store.put(placement('web.service', ids.n2))
+  for (const leaving of [{ moving: { untilMs: 1 } }, { displaced: true }] as const) {
+    node.store.put(placement('web.service', ids.n1, leaving))
+    t.same(await jangada('logs web -n 3'), { code: 0, out: 'two\nthree\nnew\n', err: '' })
+  }
+
+  const file = `${unitFile()}\n[X-Fleet]\nGlobal=true\n`
+  await node.ask('PUT', '/v1/units/agent.service', { file, desired: 'launched' })
+  node.store.put(placement('agent.service', ids.n1), placement('agent.service', ids.n2))
+  t.equal((await jangada('logs agent -n 1')).out, 'agent n1 | three\nagent n2 | new\n')
+})
+
 t.test('a template name selects the logs of its instances', async (t) => {
   const { node, jangada } = await startUnits(t)
   await node.ask('PUT', '/v1/units/tick@.service', { file: unitFile() })

@@ -2242,7 +2242,7 @@ export type LogRecord = LogStart | LogLine | LogLines | LogNotice
 /** The first item. */
 export interface LogStart {
   kind: 'start'
-  /** Where the units are placed now. Lines may also come from other machines. */
+  /** Where the units are placed now. A unit that moves is listed with its new machine. Lines may also come from other machines. */
   placements: readonly {
     /** The name of the unit, or the URL of an access log. */
     unit: string
