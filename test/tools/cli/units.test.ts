@@ -230,6 +230,15 @@ t.test('unit files are checked without a node', async (t) => {
   t.match(await jangada(`unit verify web.service ${unreachable}`), { code: 0 }, 'no node is needed')
 })
 
+t.test('status shows the output of a container that is still stopping', async (t) => {
+  const { node, jangada } = await makeTestCluster(t, {
+    logs: fixedLogs({ past: () => linesOf(['shutting down']) }),
+  })
+  await node.ask('PUT', '/v1/units/web.service', { file: unitFile(), desired: 'launched' })
+  node.store.put(putUnitState(node, 'web.service', ids.n1, { run: { state: 'stopping' } }))
+  t.match((await jangada('status web')).out, /Image: busybox\n\nshutting down\n/)
+})
+
 t.test('status shows one unit, with the end of its output', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t, {
     logs: fixedLogs({ past: () => linesOf(['one', 'two']) }),

@@ -103,7 +103,9 @@ async function lastOutput(
     for await (const records of readLogs(node, { unit: [name], machine, tail: lines })) {
       for (const record of records) {
         if (record.kind === 'line') output += `${record.text}\n`
-        else if (record.kind === 'notice') output += `jangada: ${record.message}\n`
+        // The status says where the unit is, so notices that it waits for a machine are left out.
+        else if (record.kind === 'notice' && record.code !== 'waiting')
+          output += `jangada: ${record.message}\n`
       }
     }
   } catch (error) {
