@@ -34,11 +34,10 @@ export class HealthResults {
   read(inspection: Inspection): Pick<ContainerFacts, 'health'> {
     const { Id, State } = inspection
     const { Health: health, StartedAt: startedAt } = State
-    if (health === undefined || health.Status === 'none') return {}
-    const output = (health.Log?.at(-1)?.Output ?? '').slice(0, outputMax)
-    // It cannot serve, but has not failed either.
+    const output = (health?.Log?.at(-1)?.Output ?? '').slice(0, outputMax)
+    // With or without a check, a paused container cannot serve. But it has not failed either.
     if (State.Status === 'paused') return { health: { status: 'starting', output } }
-    if (State.Status !== 'running') return {}
+    if (State.Status !== 'running' || health === undefined || health.Status === 'none') return {}
     const earlier = this.#results.get(Id)
     const status = decide(
       inspection,

@@ -63,6 +63,8 @@ t.test('a pause does not end the start period, but a passed check does', async (
   t.equal(statusAfter({ ...healthy, checkedAt: 10 }, failsEarly), 'unhealthy')
 })
 
-t.test('a container is not healthy while it is paused', async (t) =>
-  t.equal(statusAfter(healthy, { ...afterPause, state: 'paused' }), 'starting'),
-)
+t.test('a container is not healthy while it is paused, even without a check', async (t) => {
+  t.equal(statusAfter(healthy, { ...afterPause, state: 'paused' }), 'starting')
+  t.equal(statusAfter({ shown: 'none', state: 'paused' }), 'starting')
+  t.equal(statusAfter({ shown: 'none', state: 'paused' }, { shown: 'none' }), undefined)
+})
