@@ -266,8 +266,10 @@ export async function killAll(
     }
     for (const pid of pids) killNow(pid)
     // In version 1 a frozen process dies only when it is thawed. SIGKILL is pending, so the process runs no more code.
-    if (layout.version === 1 && (await isFrozen(layout, name))) {
-      await orUndefined(writeFile(freezerFile(layout, name), 'THAWED'))
+    // A paused container does not thaw with its machine.
+    if (layout.version === 1) {
+      for (const dir of cgroupTree(path.dirname(freezerFile(layout, name))))
+        await orUndefined(writeFile(path.join(dir, 'freezer.state'), 'THAWED'))
     }
     return undefined
   }

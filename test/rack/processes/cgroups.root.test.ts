@@ -59,6 +59,12 @@ for (const layout of await possibleLayouts()) {
     await setFrozen(deps, layout, name, false)
     t.notOk(await isFrozen(layout, name))
 
+    // `docker pause` freezes a cgroup of its own, which does not thaw with the machine.
+    const container = `${name}/container`
+    await createCgroups(layout, container)
+    for (const dir of cgroupDirs(layout, container))
+      await writeFile(path.join(dir, 'cgroup.procs'), String(parent.pid))
+    await setFrozen(deps, layout, container, true)
     await setFrozen(deps, layout, name, true)
     await killAll(deps, layout, name)
     t.notOk(await isAlive(parent))
