@@ -204,6 +204,9 @@ export class RaftTransport {
     // written to.
     memberStream.stream = stream
     memberStream.unansweredSinceMs = undefined
+    // Responses come on the control stream, so nothing else would show that a bulk stream leads to an old address.
+    const bulk = this.#streamOf(id, 'bulk').stream
+    if (bulk?.peer.remoteAddress !== stream.peer.remoteAddress) bulk?.close()
     handshake.attach({
       onData: (bytes) => {
         memberStream.unansweredSinceMs = undefined

@@ -85,6 +85,19 @@ t.test('a machine that changes its address does not become lost', async (t) => {
   t.ok(hasRecovered(cluster, 3))
 })
 
+t.test('large entries reach a voter that has a new address', async (t) => {
+  const cluster = await startCluster(3)
+  const leader = cluster.leader!.machine
+  const [moved, other] = votersOf(cluster).filter((each) => each !== leader)
+  const large = putKey('/large', 'x'.repeat(100_000))
+  t.equal(await writeThrough(cluster, leader, large), undefined)
+  await cluster.runFor(1000)
+  moved!.changeAddress('10.0.0.101')
+  await cluster.runFor(1000)
+  other!.losePower()
+  t.equal(await writeThrough(cluster, leader, large), undefined)
+})
+
 t.test(
   'a machine whose agent restarts during an address change does not become lost',
   async (t) => {
