@@ -14,6 +14,8 @@ import type { Log } from '../../ports/log.ts'
 /** Longer than an election takes, so that a cluster that is briefly without a leader does not search. */
 const contactTimeoutMs = 2000
 const checkEveryMs = 1000
+/** The pause after a failure of the socket. */
+const retryMs = 10_000
 /**
  * The pause between two search messages. It doubles up to the maximum, so that a large cluster does not flood its links.
  */
@@ -57,16 +59,22 @@ export class Discovery {
 
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    const { broadcasts, port, log } = this.#options
-    try {
-      const socket = await broadcasts.open(
-        port,
-        (message, from) => void this.#receiveSearch(message, from),
-      )
-      await this.#searchWhileContactIsLost(socket, signal)
-      socket.close()
-    } catch (error) {
-      log.warn('cannot discover machines with new addresses', { cause: describeError(error) })
+    const { broadcasts, port, clock, log } = this.#options
+    let loggedCause: string | undefined
+    while (!signal.aborted) {
+      try {
+        const socket = await broadcasts.open(
+          port,
+          (message, from) => void this.#receiveSearch(message, from),
+        )
+        await this.#searchWhileContactIsLost(socket, signal).finally(() => socket.close())
+      } catch (error) {
+        const cause = describeError(error)
+        if (cause !== loggedCause)
+          log.warn('cannot discover machines with new addresses', { cause })
+        loggedCause = cause
+        await sleep(clock, retryMs, signal)
+      }
     }
   }
 

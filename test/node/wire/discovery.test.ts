@@ -37,3 +37,36 @@ t.test('search messages cause one connection to an address, and 16 in all', asyn
   stop.abort()
   await running
 })
+
+t.test('the search continues after the port was taken, and after a failed broadcast', async (t) => {
+  const stop = new AbortController()
+  const steps: string[] = []
+  const failOnce = (step: string): void => {
+    const isFirst = !steps.includes(step)
+    steps.push(step)
+    if (isFirst) throw new Error(`cannot ${step}`)
+  }
+  const send = (): void => {
+    failOnce('send')
+    stop.abort()
+  }
+  const clock = systemClock()
+  await new Discovery({
+    broadcasts: {
+      open: async () => {
+        failOnce('open')
+        return { send, close: () => void steps.push('close') }
+      },
+    },
+    port: 7382,
+    clusterId,
+    machineId: 'a'.repeat(32),
+    isMember: () => true,
+    msWithoutContact: () => Infinity,
+    connect: async () => '',
+    clock: { ...clock, after: (_ms, fire) => clock.after(1, fire) },
+    entropy: { integer: () => 0 } as never,
+    log: silentLog,
+  }).run(stop.signal)
+  t.same(steps, ['open', 'open', 'send', 'close', 'open', 'send', 'close'])
+})
