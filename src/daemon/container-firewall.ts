@@ -46,11 +46,12 @@ export function maintainContainerFirewall(options: ContainerFirewallOptions): vo
   const floatingView = new RecordView(floatingAddresses, () => undefined)
   void follow({ ...options, range: floatingAddresses.range, copy: floatingView })
   let loggedCause: string | undefined
+  let bridgeNames: readonly string[] | undefined
   const task: CoalescedTask = new CoalescedTask(async () => {
     if (signal.aborted) return
-    // The bridges are unknown while the engine does not answer.
     const areRecordsKnown = machines.revision !== undefined && subnetView.revision !== undefined
-    const bridgeNames = !areRecordsKnown ? undefined : await bridges().catch(() => undefined)
+    // Containers may outlive the engine, so their bridges stay protected while it does not answer.
+    if (areRecordsKnown) bridgeNames = await bridges().catch(() => bridgeNames)
     if (bridgeNames === undefined) {
       await sleep(clock, retryMs, signal)
       task.request()

@@ -61,12 +61,15 @@ t.test('the firewall protects all boot nodes, except those that left the cluster
       else stop.abort()
       return true
     },
-    bridges: async () => ['docker0'],
+    bridges: async () => {
+      if (applied.length > 0) throw new Error('the engine is down')
+      return ['docker0']
+    },
     peerPort: 7382,
     servesBoot: true,
   })
   await once(stop.signal, 'abort')
-  t.same(applied.pop(), applied[0], 'a check of the kernel applies the rules again')
+  t.same(applied.pop(), applied[0], 'a check applies the rules again, even without the engine')
   t.same(applied, [
     {
       bridges: ['docker0'],
