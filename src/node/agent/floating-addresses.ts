@@ -236,6 +236,8 @@ export class FloatingAddresses {
       await attempt
     } catch (error) {
       this.#failedMs = clock.monotonicMs()
+      // The command may have had its effect all the same.
+      this.#hasReadKernel = false
       this.#reportSubnets()
       const message = `${facts.name} cannot ${action}: ${describeError(error)}. Next: see "jangada docs addresses"`
       onEvent({ kind: 'address.failed', severity: 'alarm', message })

@@ -230,6 +230,20 @@ await t.test('the address does not stay on a machine that has stopped answering 
   holder.floating.takeError = undefined
 })
 
+await t.test('an address that a failed command has added is released', async (t) => {
+  const holder = await settle()
+  const failing = others(holder)
+  for (const { floating } of failing) floating.takeError = new Error('ip timed out')
+  holder.floating.setSubnets([])
+  await cluster.runUntil(() => holders().length === 0, timeoutMs)
+  for (const { floating } of failing) floating.takesDespiteError = true
+  t.ok(await cluster.runUntil(() => holders().length > 0, 120_000))
+  holder.floating.setSubnets(undefined)
+  t.ok(await cluster.runUntil(() => holderNames() === holder.name, 120_000))
+  for (const { floating } of failing)
+    Object.assign(floating, { takeError: undefined, takesDespiteError: false })
+})
+
 await t.test('a node releases an address that was removed while it was down', async (t) => {
   const holder = await settle()
   void holder.stop()

@@ -26,6 +26,8 @@ export class SimulatedFloatingDevice {
   readonly #listeners = new Set<() => void>()
   #otherSubnets: readonly string[] | undefined
   takeError: Error | undefined
+  /** A command may fail after it has had its effect. */
+  takesDespiteError = false
 
   constructor(link = noLink) {
     this.#link = link
@@ -59,8 +61,8 @@ export class SimulatedFloatingDevice {
       held: async () => [...this.addresses],
       take: async (address) => {
         await sleep(clock, 30)
+        if (this.takeError === undefined || this.takesDespiteError) this.addresses.add(address)
         if (this.takeError !== undefined) throw this.takeError
-        this.addresses.add(address)
       },
       restore: async () => {
         if (this.takeError !== undefined) throw this.takeError
