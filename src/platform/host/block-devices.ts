@@ -304,7 +304,7 @@ async function hasOnlyOwnPartitions(name: string, names: readonly string[]): Pro
   for (const [index, expected] of names.entries()) {
     const device = partitionPath(name, index + 1)
     const found = await probe(device)
-    // If `PART_ENTRY_NAME` is missing, `blkid` has failed and the content is unknown.
+    // If `PART_ENTRY_NAME` is missing, `blkid` could not read the partition, and the content is unknown.
     if (found.get('PART_ENTRY_NAME') !== expected) return false
     const isBlank = [...found.keys()].every((key) => /^(PART_ENTRY_.*|DEVNAME|)$/.test(key))
     const type = { [fileSystemLabel]: 'ext4', [poolLabel]: 'btrfs' }[expected]
@@ -338,7 +338,9 @@ async function readLabel(name: string): Promise<DiskLabel | undefined> {
 
 /** The tags that `blkid` reads from the device itself, without its cache. Empty when it finds nothing. */
 async function probe(device: string): Promise<ReadonlyMap<string, string>> {
-  const output = await run('blkid', '--probe', '--output', 'export', device).catch(() => '')
+  // Exit code 2 means that blkid has found nothing, and 8 that signatures contradict each other.
+  const script = 'blkid --probe --output export "$1" || case $? in 2 | 8) ;; *) exit 1 ;; esac'
+  const output = await run('sh', '-c', script, 'sh', device)
   const lines = output.split('\n').map((line) => line.split('='))
   return new Map(lines.map(([key = '', ...value]) => [key, value.join('=')]))
 }

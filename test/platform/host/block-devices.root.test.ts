@@ -62,6 +62,19 @@ t.test('an interrupted preparation is recognised, and can be repeated', async (t
   t.equal((await readDisk(name)).isInUse, false)
 })
 
+t.test('a disk is unreadable if blkid is killed', async (t) => {
+  const { name } = makeEmptyDisk(t)
+  const devices = systemBlockDevices({ names: [name] })
+  await devices.prepare(name, owner)
+  await devices.finish(name)
+  const programs = t.testdir()
+  writeFileSync(`${programs}/blkid`, '#!/bin/sh\nkill -KILL $$\n', { mode: 0o755 })
+  const { PATH } = process.env
+  t.teardown(() => void (process.env['PATH'] = PATH))
+  process.env['PATH'] = `${programs}:${PATH}`
+  t.equal((await readDisk(name)).signatures, undefined)
+})
+
 t.test('a half-prepared disk is not empty after somebody has installed Debian on it', async (t) => {
   const { name, file } = makeEmptyDisk(t)
   const device = `/dev/${name}`
