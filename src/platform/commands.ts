@@ -1,5 +1,9 @@
 /** Runs other programs and waits until they exit. */
-import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import {
+  type ChildProcessWithoutNullStreams,
+  spawn,
+  type SpawnOptionsWithoutStdio,
+} from 'node:child_process'
 import { access, constants } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
@@ -44,8 +48,7 @@ export async function runCommand(
   args: readonly string[],
   options: CommandOptions,
 ): Promise<string> {
-  const child = spawn(program, args, {
-    stdio: ['pipe', 'pipe', 'pipe'],
+  const child = spawnWithPipes(program, args, {
     env: { ...process.env, PATH: searchPath(), ...options.env },
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
     ...(options.signal === undefined ? {} : { signal: options.signal }),
@@ -74,6 +77,21 @@ export async function runCommand(
     .setEncoding('utf8')
     .on('data', (text: string) => (stdout = appendTail(stdout, text, options.stdoutCharactersMax)))
   return await ended
+}
+
+/**
+ * Like `spawn`, but throws `JGD_COMMAND_FAILED` if there are no file descriptors for the pipes. `spawn` then returns a
+ * child without streams, contrary to its type, and emits an error later.
+ */
+export function spawnWithPipes(
+  program: string,
+  args: readonly string[],
+  options: SpawnOptionsWithoutStdio,
+): ChildProcessWithoutNullStreams {
+  const child = spawn(program, args, options)
+  if (child.stdout) return child
+  child.on('error', () => undefined)
+  throw failureError(program, 'could not run: too many open files', '')
 }
 
 /** Resolves with the reason why the program failed, or undefined. Rejects when it cannot run or is aborted. */

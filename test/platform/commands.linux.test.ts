@@ -22,6 +22,17 @@ t.test('a failure shows the last output of the program', async (t) => {
   await t.rejects(runCommand('sleep', ['60'], { timeoutMs: 20 }), failed(/timed out/))
 })
 
+t.test('a process without free file descriptors gets an error, and survives', async (t) => {
+  const module = new URL('../../src/platform/commands.ts', import.meta.url)
+  const script = `import { openSync } from 'node:fs'
+    import { runCommand } from '${module.href}'
+    const { stdout } = process
+    try { for (;;) openSync('/dev/null') } catch {}
+    await runCommand('true', [], { timeoutMs: 1000 }).catch(({ code }) => stdout.write(code))`
+  const args = ['--nofile=64', process.execPath, '--input-type=module', '--eval', script]
+  t.equal(await runCommand('prlimit', args, { timeoutMs }), 'JGD_COMMAND_FAILED')
+})
+
 t.test('lines of standard error are passed on', async (t) => {
   const lines: string[] = []
   const script = 'echo one >&2; echo two >&2'

@@ -1,5 +1,4 @@
 /** Implements `Repository` with restic 0.14 or newer. Secrets reach it through its environment, and ssh through files. */
-import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -9,6 +8,7 @@ import { type ErrorCode, JangadaError } from '../../base/errors.ts'
 import { listNames } from '../../base/text/text.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import type { OpenRepository, Repository, RepositoryAccess } from '../../ports/files/repository.ts'
+import { spawnWithPipes } from '../commands.ts'
 import { requireProgram } from '../volumes/scripts.ts'
 
 const stderrCharactersMax = 16_384
@@ -119,7 +119,7 @@ async function* runRestic(call: Call, args: readonly string[], input: Input = {}
     const { options, env } = await connectionOf(access, cwd)
     if (input.file) await writeFile(path.join(cwd, input.file), input.content ?? '')
     const cache = ['--cache-dir', call.cache, '--cleanup-cache']
-    const child = spawn('restic', [...cache, ...options, ...args], { cwd, env })
+    const child = spawnWithPipes('restic', [...cache, ...options, ...args], { cwd, env })
     const stop = (): void => {
       child.kill('SIGINT')
       child.stdin.destroy()

@@ -3,14 +3,13 @@
  * restore any owner, mode and attribute. The node's unit denies it these rights, and hides its mounts from the engine. So
  * systemd runs each script as a transient service, with the node's pipes as its input and output.
  */
-import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { pipeline } from 'node:stream/promises'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
-import { hasProgram, runCommand, searchPath } from '../commands.ts'
+import { hasProgram, runCommand, searchPath, spawnWithPipes } from '../commands.ts'
 import { tuneGcForBulkData } from '../runtime/large-heap.ts'
 import { confined, type Sandbox, sandboxSettings } from './sandbox.ts'
 
@@ -126,7 +125,10 @@ function start({ text, args, isUnprivileged, writesOnly, reads }: Script) {
     ...shell.map((word) => word.split('$').join('$$')),
   ]
   const [program = '', ...words] = unit === undefined ? shell : service
-  const child = spawn(program, words, { env: { PATH: searchPath(), LC_ALL: 'C' }, detached: true })
+  const child = spawnWithPipes(program, words, {
+    env: { PATH: searchPath(), LC_ALL: 'C' },
+    detached: true,
+  })
   const stop = (): void => {
     // This also ends a service that systemd has not started yet.
     child.stdin.destroy()
