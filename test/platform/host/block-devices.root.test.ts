@@ -70,7 +70,9 @@ t.test('a disk is unreadable if blkid is killed', async (t) => {
   const programs = t.testdir()
   writeFileSync(`${programs}/blkid`, '#!/bin/sh\nkill -KILL $$\n', { mode: 0o755 })
   const { PATH } = process.env
-  t.teardown(() => void (process.env['PATH'] = PATH))
+  t.teardown(() => {
+    process.env['PATH'] = PATH
+  })
   process.env['PATH'] = `${programs}:${PATH}`
   t.equal((await readDisk(name)).signatures, undefined)
 })
