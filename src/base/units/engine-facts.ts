@@ -19,7 +19,7 @@ export interface ContainerFacts {
    * may have been off when the container was created.
    */
   readonly reportedBy?: string
-  /** Present when the container has a health check, and is running or paused. A paused one is `starting`. */
+  /** Present when the container is running and has a health check. A paused container is always `starting`. */
   readonly health?: ContainerHealth
   /** The kernel killed a process of the container for lack of memory during the run that has ended. */
   readonly isOutOfMemory?: true

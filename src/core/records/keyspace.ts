@@ -378,6 +378,10 @@ export const isUserData = (key: string): boolean =>
 export const generationOf = (placement: Stored<PlacementRecord>): Generation =>
   generation(placement.createRevision)
 
+/** While a unit moves, the first of its placements is then the one on its new machine. */
+export const newestFirst = (all: readonly Stored<PlacementRecord>[]): Stored<PlacementRecord>[] =>
+  all.toSorted((a, b) => b.createRevision - a.createRevision)
+
 /** The revision at which a launched unit was last asked to run on this machine. */
 export const launchRevisionOf = ({ value, createRevision }: Stored<PlacementRecord>): number =>
   value.desiredRevision ?? createRevision

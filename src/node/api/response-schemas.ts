@@ -559,7 +559,7 @@ export const unitResponseSchema = namedSchema(
     summary: nullable(unitSummarySchema, {
       description: 'Null if this node cannot read the file.',
     }),
-    states: list(unitRowSchema),
+    states: list(unitRowSchema, 'While the unit moves, the row of its new machine comes first.'),
   },
 )
 export type UnitResponse = Shape<typeof unitResponseSchema>

@@ -30,7 +30,11 @@ import {
   type WaitReason,
 } from '../../base/units/run.ts'
 import { isForAdministrators, publicMessageOf } from '../../core/records/event-kinds.ts'
-import { generationOf, placements as placementKind } from '../../core/records/keyspace.ts'
+import {
+  generationOf,
+  newestFirst,
+  placements as placementKind,
+} from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import { isRebooting, type Maintenance } from '../../core/upgrade/maintenance.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -243,7 +247,7 @@ const compareText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 
 
 /**
  * The rows of all units, or of one unit, including destroyed units that might still be running. Templates have no
- * rows, because they never run.
+ * rows, because they never run. A unit that moves has several rows, and the one for its new machine comes first.
  */
 export const unitRows = (records: ClusterRecords, onlyUnit?: string): UnitRow[] =>
   runWithoutYielding(unitRowsYielding(records, onlyUnit))
@@ -265,7 +269,8 @@ export function* unitRowsYielding(
     if ((onlyUnit !== undefined && unit.name !== onlyUnit) || isTemplate(unit.name)) return
     const unitPlacements = placementsByUnit.get(unit.name) ?? []
     const rowsBefore = rows.length
-    for (const placement of unitPlacements) {
+    const isMoving = unitPlacements.length > 1 && !unitFileOf(unit).isGlobal
+    for (const placement of isMoving ? newestFirst(unitPlacements) : unitPlacements) {
       const row = placedRow(records, unit, placement)
       rows.push(isOutdated(records, unit, row) ? { ...row, isOutdated: true } : row)
     }

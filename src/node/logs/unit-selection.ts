@@ -10,7 +10,13 @@ import { filterYielding } from '../../base/concurrency/parts.ts'
 import { hostOfUrl, isProxyUnit } from '../../base/network/proxy.ts'
 import type { AccessLogId } from '../../core/proxy/access-log.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
-import { jobInterruptions, jobs, placements, units } from '../../core/records/keyspace.ts'
+import {
+  jobInterruptions,
+  jobs,
+  newestFirst,
+  placements,
+  units,
+} from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Log } from '../../ports/log.ts'
@@ -52,11 +58,6 @@ export interface SelectedUnit extends LogSubject {
   /** For a job instance that has ended: the machines that failed while it ran there. */
   readonly interruptedOn: readonly string[]
 }
-
-export type SelectedPlacement = Pick<
-  PlacementRecord,
-  'unit' | 'machine' | 'ended' | 'moving' | 'displaced'
->
 
 export const tooManySourcesError = (): JangadaError =>
   new JangadaError('JGD_TOO_LARGE', `one request reads at most ${sourcesMax} units or containers`, {
@@ -101,7 +102,7 @@ export class UnitSelection {
   }
 
   /** Empty until `list` is called. May include units that the client is not allowed to read. */
-  get placements(): readonly SelectedPlacement[] {
+  get placements(): readonly Pick<PlacementRecord, 'unit' | 'machine' | 'ended'>[] {
     const { values } = this.#placements
     if (this.#urls.length === 0) return values
     const proxies = values.filter(({ unit }) => isProxyUnit(unit))
@@ -112,16 +113,15 @@ export class UnitSelection {
   }
 
   /**
-   * The placements that the units are moving away from. A unit keeps its old placement until it runs on its new machine.
-   * Each unit that is not global has exactly one placement besides these, if it has any.
+   * The placements that the units are moving away from: all but the newest of a unit that is not global. A unit keeps its
+   * old placement until it runs on its new machine.
    */
-  replacedPlacements(units: readonly SelectedUnit[]): readonly SelectedPlacement[] {
-    const byUnit = Map.groupBy(this.placements, ({ unit }) => unit)
-    return units.flatMap(({ name, record }) => {
+  replacedPlacements(selected: readonly SelectedUnit[]): readonly PlacementRecord[] {
+    const byUnit = Map.groupBy(this.#placements.items.values(), ({ value }) => value.unit)
+    return selected.flatMap(({ name, record }) => {
       if (record === undefined || unitFileOf(record).isGlobal) return []
-      const own = byUnit.get(name) ?? []
-      const staying = own.find(({ moving, displaced }) => !moving && !displaced) ?? own[0]
-      return own.filter((placement) => placement !== staying)
+      const [, ...older] = newestFirst(byUnit.get(name) ?? [])
+      return older.map(({ value }) => value)
     })
   }
 

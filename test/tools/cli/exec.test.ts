@@ -4,7 +4,14 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { encodeExec, encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
-import { type TestResponse, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
+import {
+  type TestResponse,
+  ids,
+  type Node,
+  placement,
+  putUnitState,
+  unitFile,
+} from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 type UnitExecArguments = Parameters<ApiContext['unitExec']>
@@ -84,6 +91,25 @@ t.test('an interactive exec gets a TTY of the same size as the local terminal', 
   t.notOk(isRaw, 'the terminal is restored')
   await jangada('exec web -- sh', { terminal })
   t.same(commands.pop(), { command: ['sh'] }, 'no terminal when the output goes to a file')
+})
+
+t.test('while a unit moves, the command runs where its container does', async (t) => {
+  const { node, jangada } = await makeTestCluster(t, { unitExec: echo })
+  const whereRuns = async (unit: string) =>
+    (await jangada(`exec ${unit} -- ls`, { terminal: pipedTerminal('') })).err
+  await submit(node)
+  node.store.put(placement('web.service', ids.n1))
+  node.store.put(putUnitState(node, 'web.service', ids.n1))
+  node.store.put(placement('web.service', ids.n2))
+  t.equal(await whereRuns('web'), 'elsewhere\n', 'the old container, until the new one runs')
+  node.store.put(putUnitState(node, 'web.service', ids.n2))
+  t.equal(await whereRuns('web'), 'on n2\n')
+
+  await node.ask('PUT', '/v1/units/agent.service', {
+    file: `${unitFile()}\n[X-Fleet]\nGlobal=true\n`,
+  })
+  node.store.put(placement('agent.service', ids.n1), placement('agent.service', ids.n2))
+  t.match(await whereRuns('agent'), /is on 2 machines[^]*--machine: n1, n2/)
 })
 
 t.test('a refusal is shown, even with a lot of input', async (t) => {

@@ -31,15 +31,13 @@ t.test('the lines of several units are merged, and each line has a prefix', asyn
 })
 
 t.test('a unit that is placed twice during a move is printed like any single unit', async (t) => {
-  const past = (_unit: string, machine: string) =>
-    machine === ids.n1 ? linesOf(['one', 'two', 'three']) : linesOf(['new'], 1000)
+  const past = (_unit: string, id: string) =>
+    id === ids.n1 ? linesOf(['one', 'two', 'three']) : linesOf(['new'], 1000)
   const { node, jangada } = await makeTestCluster(t, { logs: fixedLogs({ past }) })
   await node.ask('PUT', '/v1/units/web.service', { file: unitFile(), desired: 'launched' })
+  node.store.put(placement('web.service', ids.n1))
   node.store.put(placement('web.service', ids.n2))
-  for (const leaving of [{ moving: { untilMs: 1 } }, { displaced: true }] as const) {
-    node.store.put(placement('web.service', ids.n1, leaving))
-    t.same(await jangada('logs web -n 3'), { code: 0, out: 'two\nthree\nnew\n', err: '' })
-  }
+  t.same(await jangada('logs web -n 3'), { code: 0, out: 'two\nthree\nnew\n', err: '' })
 
   const file = `${unitFile()}\n[X-Fleet]\nGlobal=true\n`
   await node.ask('PUT', '/v1/units/agent.service', { file, desired: 'launched' })

@@ -10,11 +10,15 @@ import { JangadaError } from '../../../base/errors.ts'
 import { checkExecCommand, checkExecSize, listWaitMs } from '../../agent/exec/exec.ts'
 import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'
+import { hasRunningContainer } from '../../../base/units/run.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import { type ClusterRecords, selectionOfUnit } from '../../cluster-state/cluster-records.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
 import { ExecEvents } from './exec-events.ts'
 import { findMachine } from '../machines/find-machine.ts'
+import { unitRows } from '../rows.ts'
 import { resumeStream } from './resume-stream.ts'
 import { requireAccess, requireMayExec, readVisibleRecords } from '../../workloads/permissions.ts'
 import {
@@ -38,7 +42,9 @@ const firstChunkMs = listWaitMs + 5000
 
 const execQuery = Type.Object({
   machine: Type.Optional(
-    Type.String({ description: 'For a unit on several machines: the name or id of one.' }),
+    Type.String({
+      description: 'For a global unit, or one that moves: the name or id of one of its machines.',
+    }),
   ),
 })
 const execUrl = '/v1/units/:name/exec'
@@ -91,7 +97,7 @@ async function runInContainer(
   const record = requireUnit(records, params.name)
   requireMayExec(permissions, record)
   const unit = record.name
-  const machine = machineId(machineOf(records, unit, query.machine))
+  const machine = machineId(machineOf(records, record, query.machine))
   const frames = decodeExec(upload)
   const first = await frames.next()
   if (first.done === true || first.value.type !== 'open') {
@@ -133,12 +139,16 @@ async function* framesOf(output: ReturnType<ApiContext['unitExec']>): AsyncGener
   }
 }
 
-/** The machine of the unit; `requestedMachine` selects one of several machines. */
+/**
+ * The machine of the unit; `requestedMachine` selects one of several machines. While a unit moves, that is its old machine
+ * as long as only that one runs a container.
+ */
 function machineOf(
   records: ClusterRecords,
-  unit: string,
+  record: UnitRecord,
   requestedMachine: string | undefined,
 ): string {
+  const unit = record.name
   const machines = records.placements.flatMap(({ value }) =>
     value.unit === unit ? value.machine : [],
   )
@@ -153,13 +163,15 @@ function machineOf(
       hint: `jangada why ${unit}`,
     })
   }
-  if (second !== undefined) {
-    const names = machines.map((id) => records.machines.get(id)?.name ?? id)
-    throw new JangadaError('JGD_CONFLICT', `${unit} is on ${names.length} machines`, {
-      hint: `name one of them with --machine: ${names.join(', ')}`,
-    })
+  if (second === undefined) return first
+  if (!unitFileOf(record).isGlobal) {
+    const rows = unitRows(records, unit)
+    return (rows.find(hasRunningContainer) ?? rows[0])?.machine ?? first
   }
-  return first
+  const names = machines.map((id) => records.machines.get(id)?.name ?? id)
+  throw new JangadaError('JGD_CONFLICT', `${unit} is on ${names.length} machines`, {
+    hint: `name one of them with --machine: ${names.join(', ')}`,
+  })
 }
 
 /** Returns the same chunks, after the first chunk has arrived or `firstChunkMs` has passed. */

@@ -4918,6 +4918,7 @@ export interface UnitResponse {
   isGlobal: boolean
   /** Null if this node cannot read the file. */
   summary: UnitSummary | null
+  /** While the unit moves, the row of its new machine comes first. */
   states: readonly UnitRow[]
 }
 
@@ -6696,7 +6697,7 @@ export abstract class Operations {
     name: string,
     body: AsyncIterable<Uint8Array>,
     query?: Loose<{
-      /** For a unit on several machines: the name or id of one. */
+      /** For a global unit, or one that moves: the name or id of one of its machines. */
       machine?: string
     }>,
   ): Promise<AsyncIterable<Uint8Array>> {

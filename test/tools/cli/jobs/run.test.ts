@@ -7,7 +7,7 @@ import { formatUnexpanded } from '../../../../src/core/units/syntax/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { firstAttempt, unitOf } from '../../../../src/node/workloads/jobs/instance-units.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
-import { ids, placement, putUnitState } from '../../../node/api/fixture.ts'
+import { ids, machine, placement, putUnitState } from '../../../node/api/fixture.ts'
 import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
 import { runs } from '../../../support/unit-state.ts'
 import { pipedTerminal } from '../fixture.ts'
@@ -34,12 +34,12 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
     node.store.put(units.put(record, unit))
     return record.hash
   }
-  const waitOn = async (machine: typeof ids.n1, attempt = 1): Promise<void> => {
+  const waitOn = async (id: typeof ids.n1, attempt = 1): Promise<void> => {
     const hash = await create(attempt)
     node.store.put({ kind: 'delete', key: placements.key(ids.n1, unit) })
-    node.store.put(placement(unit, machine, { hash }))
+    node.store.put(placement(unit, id, { hash }))
     const waiting = { run: runs.waitingForClient, sinceMs: attempt } as const
-    node.store.put(putUnitState(node, unit, machine, { ...waiting, hash }))
+    node.store.put(putUnitState(node, unit, id, { ...waiting, hash }))
   }
   const end = async (
     exitCode: number | null,
@@ -173,6 +173,21 @@ t.test('a command whose machine is lost does not run a second time', async (t) =
   )
   t.match(await run('busybox'), { code: 1, out: 'half', err: 'n1 broke, and the command may have' })
   t.equal(await desired(), 'stopped')
+})
+
+t.test('a second attempt starts while the lost machine still has its placement', async (t) => {
+  const loseMachine = async (): Promise<void> => {
+    node.store.put(machine(ids.n1, 'n1', { status: 'lost' }))
+    const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value as { hash: string }
+    node.store.put(placement(unit, ids.n2, { hash }))
+    node.store.put(putUnitState(node, unit, ids.n2, { run: runs.waitingForClient, hash }))
+  }
+  const { node, run, end } = await withInstance(
+    t,
+    printing('a', loseMachine),
+    printing('b', () => end(0), 0),
+  )
+  t.match(await run('--attempts 2 busybox'), { code: 0, out: 'ab', err: 'attempt 2 of 2, on n2' })
 })
 
 t.test('a command that has succeeded does not run again if its result is lost', async (t) => {
