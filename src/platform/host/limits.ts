@@ -24,7 +24,12 @@ const ignoredFileSystems = new Set(
  * process. `root` is `/`, or a directory with a `proc` in it.
  */
 export async function readMountPoints(root: string): Promise<readonly string[] | undefined> {
-  const lines = await readKernelFile(path.join(root, 'proc/1/mountinfo')).catch(() => '')
+  const lines = await readKernelFile(path.join(root, 'proc/1/mountinfo')).catch(
+    (error: NodeJS.ErrnoException) => {
+      if (['ENOENT', 'EACCES', 'EPERM'].includes(error.code ?? '')) return ''
+      throw error
+    },
+  )
   const points = new Set<string>()
   for (const line of lines.split('\n')) {
     // `36 35 98:0 /root /mount/point options - type source options`

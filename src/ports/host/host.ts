@@ -13,7 +13,7 @@ export interface Host {
   usage(): Promise<MachineUsage | undefined>
   /**
    * The mount points of file systems whose data survives a restart of the machine. Undefined if the system
-   * does not report them.
+   * does not report them. Rejects if they cannot be read at the moment.
    */
   mountPoints(): Promise<readonly string[] | undefined>
   /** `durable`: the path exists, on a file system whose data survives a restart. Undefined if neither is known. */

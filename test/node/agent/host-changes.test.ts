@@ -50,6 +50,21 @@ t.test('a unit waits for the disk with its data, and other units do not', async 
   t.same(fixture.heartbeats.at(-1)?.heartbeat.conditions, [])
 })
 
+t.test('a unit keeps waiting for its disk while data-mounts.json cannot be read', async (t) => {
+  const fixture = await afterReboot('-v /data/db:/var/lib/db', ['/', '/data'])
+  fixture.mountPoints = ['/']
+  await fixture.restartAgent()
+  await fixture.untilState('db.service', 'activating/start-pre')
+  fixture.disk.faultProbabilities.failedRead = 1
+  fixture.place('web.service', run(''))
+  await fixture.untilState('web.service', 'active/running')
+  await fixture.time.runFor(30_000)
+  t.equal(fixture.stateText('db.service'), 'activating/start-pre')
+  fixture.disk.faultProbabilities.failedRead = 0
+  await fixture.time.runFor(30_000)
+  t.match(fixture.state('db.service')?.message, /waits until \/data is mounted/)
+})
+
 t.test('the mounts of all units that start at the same time are recorded', async (t) => {
   const fixture = new AgentFixture()
   fixture.mountPoints = ['/', '/data', '/srv']

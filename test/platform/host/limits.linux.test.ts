@@ -27,6 +27,8 @@ t.test('the mounts of process 1 are read, except non-persistent file systems', a
     undefined,
     'unknown mounts are not reported as an empty list',
   )
+  const unreadable = t.testdir({ proc: { 1: { mountinfo: {} } } })
+  await t.rejects(readMountPoints(unreadable), { code: 'EISDIR' })
 })
 
 t.test('the usage and the limits of kernel resources are read', async (t) => {

@@ -163,41 +163,57 @@ export class DataMounts {
     report: (message: string) => void,
     signal: AbortSignal,
   ): Promise<void> {
-    const { clock, host } = this.#options
     while (!signal.aborted) {
-      const mounted = await host.mountPoints()
-      if (mounted === undefined) return
-      const recorded = await this.#read()
-      const previouslyMounted = [...recorded.values()].flat()
-      const missingMount = paths
-        .map((path) => findMissingMount(path, { previouslyMounted, mountedNow: mounted }))
-        .find((point) => point !== undefined)
-      if (missingMount === undefined) {
-        const key = entryKeyOf(local)
-        const points = this.#mountPointsOf(paths, mounted)
-        // The entry of a job only grows, so most instances have nothing to add.
-        const known = isJobEntry(key) ? recorded.get(key) : undefined
-        if (known && points.every((point) => known.includes(point))) return
-        return this.#remember(new Map([[key, points]]), mounted)
+      try {
+        const missingMount = await this.#findMissingOrRemember(local, paths)
+        if (missingMount === undefined) return
+        report(
+          `waits until ${missingMount} is mounted, because its data is there. Next: mount it; ${abandonMountHint(missingMount)}`,
+        )
+        this.#awaitedMounts.set(local.unit, missingMount)
+      } catch (error) {
+        if (paths.length === 0) return
+        report(`waits until it is known whether its data is mounted: ${describeError(error)}`)
       }
-      report(
-        `waits until ${missingMount} is mounted, because its data is there. Next: mount it; ${abandonMountHint(missingMount)}`,
-      )
-      this.#awaitedMounts.set(local.unit, missingMount)
-      await sleep(clock, checkEveryMs, signal)
+      await sleep(this.#options.clock, checkEveryMs, signal)
     }
     signal.throwIfAborted()
   }
 
+  /** Resolves with a missing mount point. If there is none, records the unit's mount points. Rejects after a read error. */
+  async #findMissingOrRemember(
+    local: LocalUnit,
+    paths: readonly string[],
+  ): Promise<string | undefined> {
+    const mounted = await this.#options.host.mountPoints()
+    if (mounted === undefined) return undefined
+    const recorded = await this.#read()
+    const previouslyMounted = [...recorded.values()].flat()
+    const missingMount = paths
+      .map((path) => findMissingMount(path, { previouslyMounted, mountedNow: mounted }))
+      .find((point) => point !== undefined)
+    if (missingMount !== undefined) return missingMount
+    const key = entryKeyOf(local)
+    const points = this.#mountPointsOf(paths, mounted)
+    // The entry of a job only grows, so most instances have nothing to add.
+    const known = isJobEntry(key) ? recorded.get(key) : undefined
+    if (!known || points.some((point) => !known.includes(point)))
+      await this.#remember(new Map([[key, points]]), mounted)
+    return undefined
+  }
+
+  /** Never rejects: a unit starts even if the file cannot be written. */
   #remember(found: MountPointsByUnit, mounted: readonly string[]): Promise<void> {
-    this.#lastWrite = this.#lastWrite.then(() => this.#write(found, mounted))
+    const warn = (error: unknown): void =>
+      this.#options.log.warn(
+        'cannot write data-mounts.json, which lists the mounts that hold unit data',
+        { units: [...found.keys()].join(' '), cause: describeError(error) },
+      )
+    this.#lastWrite = this.#lastWrite.then(() => this.#write(found, mounted)).catch(warn)
     return this.#lastWrite
   }
 
-  /**
-   * Adds these mount points to the file. Recorded mount points that are not mounted at the moment stay in it.
-   * Never rejects: a unit starts even if the file cannot be written.
-   */
+  /** Adds these mount points to the file. Recorded mount points that are not mounted at the moment stay in it. */
   async #write(found: MountPointsByUnit, mounted: readonly string[]): Promise<void> {
     const recorded = await this.#read()
     const changed = [...found].flatMap(([unit, points]) => {
@@ -213,24 +229,16 @@ export class DataMounts {
       ...all.filter(({ unit }) => !isJobEntry(unit)).slice(-unitsMax),
       ...all.filter(({ unit }) => isJobEntry(unit)).slice(-jobsMax),
     ]
-    try {
-      await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))
-    } catch (error) {
-      this.#options.log.warn(
-        'cannot write data-mounts.json, which lists the mounts that hold unit data',
-        {
-          units: changed.map(([unit]) => unit).join(' '),
-          cause: describeError(error),
-        },
-      )
-    }
+    await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))
   }
 
+  /** Rejects after an error of the disk, which says nothing about the content. A damaged file counts as empty. */
   async #read(): Promise<MountPointsByUnit> {
     const { disk, log } = this.#options
+    if (!(await disk.exists(file))) return new Map()
+    const content = await disk.readFile(file)
     try {
-      if (!(await disk.exists(file))) return new Map()
-      const { units } = checkFile(JSON.parse(fromUtf8(await disk.readFile(file))))
+      const { units } = checkFile(JSON.parse(fromUtf8(content)))
       // Ignore `/`: to stop units from waiting for a lost disk, an operator replaces its mount point in the file with
       // `/`.
       return new Map(
