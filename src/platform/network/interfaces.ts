@@ -36,14 +36,28 @@ const containerLink = /^veth[0-9a-f]{7}$/
 const ageMsMax = 60_000
 /** Without netlink, listeners must look for changes themselves. */
 const pollEveryMs = 250
+/** The time for which an old list stands in for one that could not be read. */
+const retryMs = 1000
 
 let cache: InterfaceCache | undefined
+let lastList: Interfaces | undefined
 
 /**
  * Like `os.networkInterfaces`. After `cacheNetworkInterfaces`, the IPv6 addresses and the links of containers may be
  * outdated. The caller must not change the result.
  */
-export const networkInterfaces = (): Interfaces => cache?.read() ?? os.networkInterfaces()
+export const networkInterfaces = (): Interfaces => cache?.read() ?? readList()
+
+/** Reading needs a socket, so it fails while there are no file descriptors. The last list is then the best guess. */
+function readList(onFailure?: () => void): Interfaces {
+  try {
+    lastList = os.networkInterfaces()
+  } catch (error) {
+    if (lastList === undefined) throw error
+    onFailure?.()
+  }
+  return lastList
+}
 
 /**
  * Makes `networkInterfaces` cache its result. Writes a temporary file to `codeDirectory`. Throws if that directory is
@@ -93,7 +107,7 @@ class InterfaceCache {
 
   read(): Interfaces {
     this.#drain()
-    this.#interfaces ??= os.networkInterfaces()
+    this.#interfaces ??= readList(() => setTimeout(() => this.#forgetList(), retryMs).unref())
     return this.#interfaces
   }
 
