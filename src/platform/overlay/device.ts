@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, writeFile } from 'node:fs/promises'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
+import { describeError } from '../../base/errors.ts'
 import { isIn, parseIpv4, type Subnet } from '../../base/network/ipv4.ts'
 import {
   type Destination,
@@ -199,7 +200,12 @@ export class KernelOverlay implements OverlayDevice {
   }
 
   async routedAddresses(): Promise<ReadonlySet<string>> {
-    const shown = await run('ip', `-4 route show table all dev ${vxlanDevice}`).catch(() => '')
+    const shown = await run('ip', `-4 route show table all dev ${vxlanDevice}`).catch(
+      (error: unknown) => {
+        if (describeError(error).includes('Cannot find device')) return ''
+        throw error
+      },
+    )
     return new Set(shown.match(/\d+(\.\d+){3}/g))
   }
 }
