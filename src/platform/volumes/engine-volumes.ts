@@ -94,7 +94,9 @@ export class EngineVolumes {
     if (movesData) await move(data, place)
     // An engine that was restarted can lose count of its mounts, and would delete the files through one that is left.
     else if (hasFiles) {
-      const text = 'while umount "$1" 2>/dev/null; do :; done; ! mountpoint -q "$1"'
+      // Only the exit code 32 says that it is no mount point.
+      const text = `while umount "$1" 2>/dev/null; do :; done
+status=0; mountpoint -q "$1" || status=$?; [ $status = 32 ]`
       await runScript({ what: `unmount volume ${name}`, text, args: [mountPoint] })
     }
     try {
