@@ -112,6 +112,10 @@ export function progressBanner(service: ServiceItem): Markup | false {
   )
 }
 
+/** A unit that moves also makes the counts exceed what is wanted, but both of its containers are under way. */
+const hasStoppedUnits = ({ state, counts, progress }: ServiceItem): boolean =>
+  state !== 'progressing' && sumOf(counts) > progress.wanted && counts.off + counts.bad > 0
+
 /** The buttons for one service of a project, or for all of them. */
 export const projectButtons = (
   items: readonly ServiceItem[],
@@ -121,9 +125,7 @@ export const projectButtons = (
   const button = (label: Parameters<typeof changeProject>[0]): Markup =>
     h(ActionButton, { key: label, action: changeProject(label, project, service) })
   return join(
-    items.some(
-      ({ state, counts, progress }) => state !== 'progressing' && sumOf(counts) > progress.wanted,
-    ) && button('Start'),
+    items.some(hasStoppedUnits) && button('Start'),
     items.some(({ progress }) => progress.wanted > 0) && [button('Restart'), button('Stop')],
   )
 }
