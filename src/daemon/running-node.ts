@@ -279,7 +279,8 @@ export class RunningNode {
       findOwnLink: this.#isNetbootedWithDisk ? ownBootLink : undefined,
       networkOf: this.#networks.of,
       unpack: readTarZstd,
-      loadResources: (signal) => loadBootResources(stateDirectory, this.#log, signal),
+      loadResources: (signal) =>
+        loadBootResources({ stateDirectory, clock: this.#clock, log: this.#log, signal }),
     }
   }
 

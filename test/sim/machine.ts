@@ -155,6 +155,7 @@ export class SimulatedMachine {
   /** The `jangada` binary to serve after the next start, if the machine is a boot node. */
   bootBinary: Uint8Array | undefined
   isBootLinkUp = true
+  isBootBinaryReadable = true
   /** Set on a blank machine, which has no join token. */
   networkJoin: NetworkJoin | undefined
   /** The installed binary. Set only in upgrade tests. */
@@ -312,9 +313,7 @@ export class SimulatedMachine {
       configuredAddress: () => this.configuredAddress,
       architecture: this.architecture,
       featureLevel: this.featureLevel,
-      boot:
-        this.bootBinary &&
-        simulatedBootPorts(this.#card(clock), this.bootBinary, () => this.isBootLinkUp),
+      boot: this.bootBinary && simulatedBootPorts(this.#card(clock), this.bootBinary, this),
       program: this.program,
       recordsMetrics: this.recordsMetrics,
       system: this.system,

@@ -14,13 +14,17 @@ import {
   namesIn,
   removePaths,
 } from '../../platform/files/file-tree.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 
 /** A subdirectory of the state directory. It contains compressed binaries, named by the digests of the originals. */
 const compressedDirectory = 'compressed-binary'
+/** After a failed compression, a machine that boots starts another one only after this time. */
+const retryMs = 600_000
 
 export interface OwnBinaryOptions {
   readonly stateDirectory: string
+  readonly clock: Clock
   readonly log: Log
   /** Cancels the compression. */
   readonly signal: AbortSignal
@@ -45,7 +49,7 @@ export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> 
  */
 export function createCompressedBinaryCache(
   originalOf: (digest: string) => string,
-  { stateDirectory, log, signal }: OwnBinaryOptions,
+  { stateDirectory, clock, log, signal }: OwnBinaryOptions,
 ): (digest: string) => FileWithDigest | undefined {
   const directory = path.join(stateDirectory, compressedDirectory)
   /** Needs no size limit: the entries are this node's binary and the few binaries copied from other nodes. */
@@ -66,6 +70,8 @@ export function createCompressedBinaryCache(
       if (signal.aborted) return
       const cause = describeError(error)
       log.warn('cannot compress the binary for machines that boot', { cause })
+      await sleep(clock, retryMs, signal)
+      copies.delete(digest)
     }
   }
   return (digest) => {

@@ -11,20 +11,16 @@ import { udpDatagrams } from '../../platform/sockets/datagrams.ts'
 import { newSha256 } from '../../platform/crypto/digest.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import type { Disk } from '../../ports/files/disk.ts'
-import type { Log } from '../../ports/log.ts'
-import { ownBinary } from './binary.ts'
+import { ownBinary, type OwnBinaryOptions } from './binary.ts'
 import { readBootLoaders, readScriptTemplates } from './files.ts'
 import type { BootResources } from '../../node/boot/boot-service.ts'
 
-export async function loadBootResources(
-  stateDirectory: string,
-  log: Log,
-  signal: AbortSignal,
-): Promise<BootResources> {
+export async function loadBootResources(options: OwnBinaryOptions): Promise<BootResources> {
+  const { stateDirectory } = options
   return {
     datagrams: udpDatagrams(stateDirectory),
     probe: arpProbe(stateDirectory),
-    binary: await ownBinary({ stateDirectory, log, signal }),
+    binary: await ownBinary(options),
     loaders: await readBootLoaders(),
     templates: readScriptTemplates(),
   }

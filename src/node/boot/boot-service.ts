@@ -97,7 +97,7 @@ export async function openBootService(
 ): Promise<Bootd> {
   const { store, clock, log, metrics, timeline, signal } = options
   options.kernelArguments.forEach(checkKernelArgument)
-  const { probe, ...resources } = await options.loadResources(signal)
+  const { probe, ...resources } = await loadPatiently(options)
   const { binary } = resources
   // The name servers are the same for all links.
   const nameServers = (): readonly Ipv4[] => options.networkOf('').nameServers
@@ -257,6 +257,23 @@ async function keepLinkOpen(
     await sleep(clock, open === undefined || hasDisappeared ? retryMs : checkMs, signal)
   }
   open?.close()
+}
+
+/** Tries again until it succeeds. Rejects only when the signal aborts. */
+async function loadPatiently(options: BootServiceOptions): Promise<BootResources> {
+  const { clock, log, signal } = options
+  let loggedCause: string | undefined
+  for (;;) {
+    try {
+      return await options.loadResources(signal)
+    } catch (error) {
+      const cause = describeError(error)
+      if (cause !== loggedCause) log.warn('network boot is not ready', { cause })
+      loggedCause = cause
+    }
+    await sleep(clock, checkMs, signal)
+    signal.throwIfAborted()
+  }
 }
 
 function checkKernelArgument(text: string): void {

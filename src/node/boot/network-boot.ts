@@ -169,7 +169,7 @@ export class NetworkBoot {
       this.#linkNames = links
       onLinkChange()
     } catch (error) {
-      log.error('cannot serve network boot', { cause: describeError(error) })
+      if (!signal.aborted) log.error('cannot serve network boot', { cause: describeError(error) })
     }
   }
 

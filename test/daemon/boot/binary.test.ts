@@ -4,7 +4,7 @@ import path from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
 import t from 'tap'
-import { silentLog } from '../../node/api/fixture.ts'
+import { clock, silentLog } from '../../node/api/fixture.ts'
 import { createCompressedBinaryCache, compressAndPrune } from '../../../src/daemon/boot/binary.ts'
 
 const neverAborted = new AbortController().signal
@@ -32,12 +32,32 @@ t.test('the binary is compressed once for each release in use', async (t) => {
 t.test('a booting machine does not wait for the binary to be compressed', async (t) => {
   const stateDirectory = t.testdir({ binary: Buffer.alloc(1e6, 'the binary') })
   const binary = path.join(stateDirectory, 'binary')
-  const options = { stateDirectory, log: silentLog, signal: neverAborted }
+  const options = { stateDirectory, clock, log: silentLog, signal: neverAborted }
   const compressed = createCompressedBinaryCache(() => binary, options)
   t.equal(compressed('aa'), undefined)
   while (compressed('aa') === undefined) await setImmediate()
   t.ok((compressed('aa')?.size ?? 0) < 1e6)
   t.same(readdirSync(path.join(stateDirectory, 'compressed-binary')), ['aa.zst'])
+})
+
+t.test('a compression that has failed is repeated later', async (t) => {
+  const stateDirectory = t.testdir()
+  const binary = path.join(stateDirectory, 'binary')
+  const later = Promise.withResolvers<() => void>()
+  const after: typeof clock.after = (_ms, fire) => {
+    later.resolve(fire)
+    return { cancel: () => undefined }
+  }
+  const options = { stateDirectory, log: silentLog, signal: neverAborted }
+  const compressed = createCompressedBinaryCache(() => binary, {
+    ...options,
+    clock: { ...clock, after },
+  })
+  t.equal(compressed('aa'), undefined)
+  const endPause = await later.promise
+  writeFileSync(binary, 'the binary')
+  endPause()
+  while (compressed('aa') === undefined) await setImmediate()
 })
 
 t.test('a node that stops leaves no incomplete copy', async (t) => {

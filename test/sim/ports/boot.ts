@@ -10,20 +10,23 @@ const network = { router: undefined, nameServers: [] }
 export const simulatedBootPorts = (
   card: SimulatedCard,
   binary: Uint8Array,
-  isLinkUp: () => boolean,
+  machine: { readonly isBootLinkUp: boolean; readonly isBootBinaryReadable: boolean },
 ): BootPorts => ({
   links: [card.link.name],
   kernelArguments: [],
   apiPort: 7381,
-  findLink: () => (isLinkUp() ? card.link : undefined),
+  findLink: () => (machine.isBootLinkUp ? card.link : undefined),
   findOwnLink: undefined,
   networkOf: () => network,
   unpack: unpackPlain,
-  loadResources: async () => ({
-    datagrams: card,
-    probe: card,
-    binary: nodeBinary(binary),
-    loaders: new Map([['undionly.kpxe', simulatedLoader]]),
-    templates: readScriptTemplates(),
-  }),
+  loadResources: async () => {
+    if (!machine.isBootBinaryReadable) throw new Error('too many open files')
+    return {
+      datagrams: card,
+      probe: card,
+      binary: nodeBinary(binary),
+      loaders: new Map([['undionly.kpxe', simulatedLoader]]),
+      templates: readScriptTemplates(),
+    }
+  },
 })
