@@ -6,6 +6,7 @@ import type Docker from 'dockerode'
 import { extract, type Pack, pack } from 'tar-stream'
 import { JangadaError } from '../../base/errors.ts'
 import type { BuildOptions, ImageArchives } from '../../ports/files/blobs.ts'
+import { addEntry } from '../files/archive.ts'
 import { BuildProgress } from './buildkit-progress.ts'
 import type { DockerConnection } from './connection.ts'
 import { faultDetails } from './errors.ts'
@@ -81,7 +82,7 @@ export async function* withoutImageNames(
       const missing = partsOf(image).find((part) => !copied.has(part))
       if (missing !== undefined)
         throw new JangadaError('JGD_IMAGE_MISSING', `the archive of the image lacks ${missing}`)
-      output.entry({ name: manifestName }, JSON.stringify([image]))
+      addEntry(output, { name: manifestName }, JSON.stringify([image]))
       output.finalize()
     })
     .catch((error: unknown) => output.destroy(error as Error))
@@ -109,7 +110,7 @@ async function copyImageParts(
     else if (name === manifestName && size <= manifestBytesMax)
       manifest = await text(Readable.from(entry))
     else {
-      if (isPart && isLink) output.entry({ name, type, linkname }, '')
+      if (isPart && isLink) addEntry(output, { name, type, linkname }, '')
       entry.resume()
     }
   }

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
-import { extract, pack } from 'tar-stream'
+import { extract, type Header, type Pack, pack } from 'tar-stream'
 import { JangadaError } from '../../base/errors.ts'
 import type { ArchiveEntry } from '../../ports/files/archive.ts'
 
@@ -101,10 +101,17 @@ export async function writeTarZstd(
   await packed
 }
 
-async function packFiles(
-  archive: ReturnType<typeof pack>,
-  files: readonly FileToPack[],
-): Promise<void> {
+/**
+ * Adds an entry whose content is in memory. If the archive is destroyed while the entry waits for its reader, the entry
+ * gets the error too, which must not end the process.
+ */
+export function addEntry(archive: Pack, header: EntryHeader, content: string | Buffer): void {
+  archive.entry(header, content).on('error', () => undefined)
+}
+
+export type EntryHeader = Partial<Header> & Pick<Header, 'name'>
+
+async function packFiles(archive: Pack, files: readonly FileToPack[]): Promise<void> {
   for (const file of files) {
     const entry = archive.entry({
       name: file.name,

@@ -24,6 +24,7 @@ import { nullDevice } from '../../base/units/projects.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { PackedBlob, ProjectFiles } from '../../ports/files/blobs.ts'
 import { newSha256 } from '../crypto/digest.ts'
+import { addEntry, type EntryHeader } from './archive.ts'
 
 export function projectFiles(workingDirectory = process.cwd()): ProjectFiles {
   const kindOf: ProjectFiles['kindOf'] = (file) => {
@@ -72,7 +73,7 @@ function orUnreadable<T>(file: string, read: () => T): T {
 }
 
 interface Entry {
-  readonly header: Partial<Header> & Pick<Header, 'name'>
+  readonly header: EntryHeader
   /** The path of the file to read, or a buffer with the content. */
   readonly content?: string | Buffer
 }
@@ -184,7 +185,7 @@ async function* archiveOf(entries: readonly Entry[]): AsyncGenerator<Uint8Array>
   const write = async ({ header, content }: Entry): Promise<void> => {
     const fields = { ...header, mtime: new Date(0) }
     if (typeof content !== 'string') {
-      archive.entry(fields, content ?? Buffer.alloc(0))
+      addEntry(archive, fields, content ?? Buffer.alloc(0))
       return
     }
     const file = createReadStream(content)

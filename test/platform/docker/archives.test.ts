@@ -1,5 +1,6 @@
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
+import { setImmediate } from 'node:timers/promises'
 import t from 'tap'
 import { extract } from 'tar-stream'
 import { withoutImageNames } from '../../../src/platform/docker/archives.ts'
@@ -73,4 +74,15 @@ t.test('an error from the source is propagated, even in the middle of a layer', 
     }
     await t.rejects(filter(broken()), { message: 'the member is gone' })
   }
+})
+
+t.test('an engine that stops reading before the manifest does not end the process', async (t) => {
+  const Layers = Array.from({ length: 1000 }, () => `${a}/layer.tar`)
+  const parts = [image.Config, `${a}/layer.tar`].map((name) => ({ name, text: 'content' }))
+  const chunks = withoutImageNames(tarOf(...parts, manifestOf({ ...image, Layers })))
+  await chunks.next()
+  // Meanwhile, the manifest fills the buffer.
+  await setImmediate()
+  await t.resolves(chunks.return(undefined))
+  await setImmediate()
 })
