@@ -28,8 +28,13 @@ export async function watchTrial(
   const clock = systemClock()
   const disk = directoryDisk(stateDirectory)
   const deadlineMs = clock.monotonicMs() + limitMs
-  while ((await readTrial(disk))?.state === 'trial') {
-    if (clock.monotonicMs() < deadlineMs) {
+  for (;;) {
+    const state = await readTrial(disk).then(
+      (trial) => trial?.state,
+      () => 'unreadable',
+    )
+    if (state !== 'trial' && state !== 'unreadable') return
+    if (state === 'unreadable' || clock.monotonicMs() < deadlineMs) {
       await sleep(clock, checkEveryMs)
       continue
     }

@@ -1,7 +1,8 @@
 /** Shell scripts take the place of the binary. */
 import { createHash } from 'node:crypto'
-import { readFile, stat, writeFile } from 'node:fs/promises'
+import { readFile, stat, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { InstalledProgram } from '../../../src/daemon/upgrade/program.ts'
 import { watchTrial } from '../../../src/daemon/upgrade/trial.ts'
@@ -48,6 +49,22 @@ t.test('a file that is damaged, or that does not run here, leaves nothing behind
   const useless = Buffer.from('#!/bin/sh\nexit 1\n# and more text\n')
   await t.rejects(program.stage(chunksOf(useless), fileOf(useless)), { code: 'JGD_COMMAND_FAILED' })
   for (const suffix of ['new', 'part']) await t.rejects(stat(`${file}.${suffix}`))
+})
+
+t.test('the watchdog outlasts a time in which it cannot read the trial', async (t) => {
+  const { program, file } = await install(t)
+  const stateDirectory = path.join(path.dirname(file), 'state')
+  await program.stage(chunksOf(next), fileOf(next))
+  await program.activate()
+  const trialFile = path.join(stateDirectory, 'upgrade.json')
+  await symlink(t.testdirName, trialFile)
+  const watching = t.resolves(watchTrial(stateDirectory, file, 0))
+  await setTimeout(200)
+  t.same(await readFile(file), next, 'the trial may have been confirmed')
+  const trial = { v: 1, sha256: digestOf(next), attempt: 1, state: 'trial', bootId: 'x' } as const
+  await writeTrial(directoryDisk(stateDirectory), trial)
+  await watching
+  t.same(await readFile(file), old)
 })
 
 t.test('the previous binary is restored if the new one is not confirmed in time', async (t) => {
