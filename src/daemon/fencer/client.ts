@@ -112,7 +112,7 @@ export class FencerClient implements Fencer {
 
   async #open(): Promise<net.Socket> {
     if (this.#isUnresponsive) await this.#killUnresponsive()
-    const running = await this.#connectSocket().catch(() => undefined)
+    const running = await this.#connectSocket().catch(rethrowShortage)
     if (running !== undefined) return this.#attach(running)
     const deadlineMs = this.#clock.monotonicMs() + startTimeoutMs
     for (;;) {
@@ -131,15 +131,16 @@ export class FencerClient implements Fencer {
    * because the agent now sends deadline extensions only to the new fencer.
    */
   async #killUnresponsive(): Promise<void> {
-    this.#isUnresponsive = false
     try {
       const pid = Number(await readFile(pidFile(this.#socketPath), 'utf8'))
       const commandLine = (await readFile(`/proc/${pid}/cmdline`, 'latin1')).split('\0')
       if (commandLine.includes('fencer') && commandLine.includes(this.#socketPath))
         process.kill(pid, 'SIGKILL')
-    } catch {
-      // The fencer has already exited.
+    } catch (error) {
+      // Otherwise, the fencer has already exited.
+      rethrowShortage(error)
     }
+    this.#isUnresponsive = false
     // Remove the socket, so that no connection reaches the old fencer even if the kill failed.
     await rm(this.#socketPath, { force: true })
   }
@@ -196,6 +197,13 @@ export class FencerClient implements Fencer {
     })
     return socket
   }
+}
+
+/** A lack of descriptors or memory does not show that the fencer is gone. Two fencers would kill healthy units. */
+function rethrowShortage(error: unknown): undefined {
+  const { code = '' } = error as NodeJS.ErrnoException
+  if (['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS'].includes(code))
+    throw fencerDownError(describeError(error))
 }
 
 const fencerDownError = (why: string): JangadaError =>

@@ -7,6 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, rm, rmdir, writeFile } from 'node:fs/promises'
+import net from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { FencerClient } from '../../../src/daemon/fencer/client.ts'
@@ -211,4 +212,18 @@ t.test('only the main process gets the stop signal', { skip: needsRoot }, async 
   })
   await waitFor('the main process has exited', () => main.exitCode !== null)
   t.equal(main.exitCode, 143)
+})
+
+t.test('a lack of file descriptors is not taken for a missing fencer', async (t) => {
+  const socketFile = socket()
+  t.teardown(() => killFencer(socketFile))
+  const request = { acknowledgedMs: undefined, guard: [], drop: [] }
+  await new FencerClient(socketFile, holdableClock()).send(request)
+  const { restore } = t.capture(net, 'connect', () => {
+    restore()
+    return new net.Socket().destroy(Object.assign(new Error('no descriptors'), { code: 'ENFILE' }))
+  })
+  const agent = new FencerClient(socketFile, holdableClock())
+  await t.rejects(agent.send(request), { code: 'JGD_FENCER_DOWN' })
+  await t.resolves(agent.send(request))
 })
