@@ -8,6 +8,9 @@ import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promise
 import path from 'node:path'
 import type { HostUnitOwner } from '../../base/units/host-units.ts'
 
+const isMissing = (error: unknown): boolean =>
+  ['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '')
+
 export class HostUnitRecords {
   /** The node's runtime directory, which also has the sockets of the API and of the fencer. */
   readonly runDirectory: string
@@ -20,8 +23,8 @@ export class HostUnitRecords {
 
   /** Keyed by unit name. */
   async readAll(): Promise<Map<string, HostUnitOwner>> {
-    const names = await readdir(this.#directory).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return []
+    const names = await readdir(this.#directory).catch((error: unknown) => {
+      if (isMissing(error)) return []
       throw error
     })
     const owners = new Map<string, HostUnitOwner>()
@@ -31,12 +34,13 @@ export class HostUnitRecords {
     return owners
   }
 
-  /** Undefined for a name without a record. */
+  /** Undefined for a name without a record. Throws if the record cannot be read. */
   read(name: string): HostUnitOwner | undefined {
     try {
       return JSON.parse(readFileSync(this.#fileOf(name), 'utf8')) as HostUnitOwner
-    } catch {
-      return undefined
+    } catch (error) {
+      if (isMissing(error)) return undefined
+      throw error
     }
   }
 
