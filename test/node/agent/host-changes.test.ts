@@ -56,7 +56,7 @@ t.test('a unit keeps waiting for its disk while data-mounts.json cannot be read'
   await fixture.restartAgent()
   await fixture.untilState('db.service', 'activating/start-pre')
   fixture.disk.faultProbabilities.failedRead = 1
-  fixture.place('web.service', run(''))
+  fixture.place('web.service', run('-v /etc/localtime:/etc/localtime'))
   await fixture.untilState('web.service', 'active/running')
   await fixture.time.runFor(30_000)
   t.equal(fixture.stateText('db.service'), 'activating/start-pre')

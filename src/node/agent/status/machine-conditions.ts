@@ -308,7 +308,7 @@ export class MachineConditions {
       await this.#checkNameServers(nowMs)
     })
     void this.#checkDisk('state', async () => {
-      const missing = await missingMounts()
+      const missing = await missingMounts().catch(() => undefined)
       if (missing !== undefined) this.#mountsCondition = missingMountCondition(missing, name)
       const space = await this.#options.stateDiskSpace?.()
       if (space === undefined) this.#diskFillingUp.state = initialFillingState([])

@@ -18,7 +18,7 @@ import {
   mountPointsBelow,
 } from '../../../core/conditions/mount-missing.ts'
 import { jobOf } from '../../../core/reconcile/labels.ts'
-import { dataPathsOf } from '../../../core/units/data-paths.ts'
+import { dataPathsOf, mayHoldData } from '../../../core/units/data-paths.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import { type Disk, replaceFile } from '../../../ports/files/disk.ts'
 import type { Host } from '../../../ports/host/host.ts'
@@ -172,8 +172,10 @@ export class DataMounts {
         )
         this.#awaitedMounts.set(local.unit, missingMount)
       } catch (error) {
-        if (paths.length === 0) return
-        report(`waits until it is known whether its data is mounted: ${describeError(error)}`)
+        if (!paths.some(mayHoldData)) return
+        report(
+          `waits until it is known whether its data is mounted: ${describeError(error)}. Next: if this lasts, remove ${file} from the state directory`,
+        )
       }
       await sleep(this.#options.clock, checkEveryMs, signal)
     }
