@@ -17,8 +17,12 @@ const killAfterMs = 5000
 /** restic forgets at most this many snapshots in one call, so that the command line stays short. */
 const forgottenMax = 10_000
 
-/** restic 0.18 repeats a request for a quarter of an hour, even if the bucket does not exist or the keys are wrong. */
-const futileRetry = /retrying after.*(bucket does not exist|signature we calculated|access key id)/i
+/**
+ * restic 0.18 repeats a request for a quarter of an hour, even if the bucket does not exist or the keys are wrong. restic
+ * 0.14 repeats each request for minutes after ssh has ended, although it never connects again.
+ */
+const futileRetry =
+  /retrying after.*(bucket does not exist|signature we calculated|access key id|: connection lost|ssh command exited)/i
 
 /** restic exits with 0 although it could not delete a file. */
 const failedRemoval = /unable to remove/

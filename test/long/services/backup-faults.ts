@@ -53,7 +53,7 @@ async function startCutter(t: Test, port: number) {
   return cutter
 }
 
-async function cutsList(t: Test, programs: string): Promise<void> {
+async function breaksConnection(t: Test, programs: string): Promise<void> {
   const { directory, cache, open } = setUp(t, programs)
   const probe = createServer().listen(0, '127.0.0.1')
   await once(probe, 'listening')
@@ -81,6 +81,13 @@ async function cutsList(t: Test, programs: string): Promise<void> {
       `${bytes} bytes before its end`,
     )
   }
+
+  cutter.limit = Infinity
+  cutter.most = 0
+  const write = () => repository.write('b', about, streamOf(randomBytes(30e6)))
+  await write()
+  cutter.limit = cutter.most / 2
+  await t.rejects(write(), { code: 'JGD_BACKUP_TARGET' }, 'in the middle of a backup')
 }
 
 async function keepsFiles(t: Test, programs: string): Promise<void> {
@@ -103,7 +110,10 @@ async function keepsFiles(t: Test, programs: string): Promise<void> {
 }
 
 for (const programs of ['/usr/bin', await condaPrograms()]) {
-  await t.test(`${programs}/restic: a connection breaks`, options, (t) => cutsList(t, programs))
+  // By itself, restic 0.14 would need over seven minutes to give up.
+  await t.test(`${programs}/restic: a connection breaks`, { timeout: 240_000 }, (t) =>
+    breaksConnection(t, programs),
+  )
   await t.test(`${programs}/restic: files cannot be deleted`, options, (t) =>
     keepsFiles(t, programs),
   )
