@@ -4,7 +4,7 @@ import { nameInProject } from '../../base/units/projects.ts'
 import type { ApplicationsPage, PageChrome, ProjectPage } from '../../node/api/dashboard/views.ts'
 import type { ServiceItem } from '../../node/api/dashboard/views.ts'
 import { changeProject } from '../actions.ts'
-import { countText, nameOf, numberText, sumOf } from '../format.ts'
+import { countText, nameOf, numberText } from '../format.ts'
 import { requestsCard } from '../graphs.ts'
 import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
@@ -112,10 +112,6 @@ export function progressBanner(service: ServiceItem): Markup | false {
   )
 }
 
-/** A unit that moves also makes the counts exceed what is wanted, but both of its containers are under way. */
-const hasStoppedUnits = ({ state, counts, progress }: ServiceItem): boolean =>
-  state !== 'progressing' && sumOf(counts) > progress.wanted && counts.off + counts.bad > 0
-
 /** The buttons for one service of a project, or for all of them. */
 export const projectButtons = (
   items: readonly ServiceItem[],
@@ -125,7 +121,8 @@ export const projectButtons = (
   const button = (label: Parameters<typeof changeProject>[0]): Markup =>
     h(ActionButton, { key: label, action: changeProject(label, project, service) })
   return join(
-    items.some(hasStoppedUnits) && button('Start'),
+    items.some(({ state, hasStoppedUnits }) => state !== 'progressing' && hasStoppedUnits) &&
+      button('Start'),
     items.some(({ progress }) => progress.wanted > 0) && [button('Restart'), button('Stop')],
   )
 }

@@ -202,6 +202,8 @@ export interface ServiceItem {
   readonly progress: Readonly<Record<'wanted' | 'updated' | 'ready', number>>
   /** Since when it is progressing. */
   readonly sinceMs: number | null
+  /** It has more units than are wanted to run. Their containers may not have stopped yet. */
+  readonly hasStoppedUnits: boolean
   /** It runs only as the jobs of a schedule. */
   readonly hasSchedule: boolean
   /** Needs the scope `monitor`. Only the pages of its project and of the service have it. */

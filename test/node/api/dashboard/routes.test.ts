@@ -10,9 +10,10 @@ import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { exclusionEvent } from '../../../../src/node/workloads/jobs/events.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'
+import { runs } from '../../../support/unit-state.ts'
 import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
 import { putJob } from '../sample-jobs.ts'
-import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
+import { idOf, runOn, sampleCluster, createTokenText } from './sample-cluster.ts'
 import { sampleForecast } from './sample-forecast.ts'
 import { addHosts } from './sample-hosts.ts'
 import { judge } from './sample-shop.ts'
@@ -445,6 +446,27 @@ t.test('a service has the health that the leader has judged', async (t) => {
     { name: 'db.service', health: 'bad', state: 'paused' },
   ]
   t.has(page, { applications: { items } })
+})
+
+t.test('a service has stopped units by what is wanted, whatever its containers do', async (t) => {
+  const pageOf = async (node: Node) =>
+    (await open(node, '/unit?name=shop-db@.service', anonymous)).screen.view.page
+
+  const stopping = await clusterFor(t)
+  await judge(stopping, 'shop-db@.service', 0, { phase: 'stopped' })
+  t.has(
+    await pageOf(stopping),
+    { service: { counts: { good: 1 }, hasStoppedUnits: true } },
+    'the container of a stopped unit still runs',
+  )
+
+  const moving = await clusterFor(t)
+  runOn(moving, 'shop-db@1.service', 4, { run: runs.failed })
+  t.has(
+    await pageOf(moving),
+    { service: { counts: { good: 1, bad: 1 }, hasStoppedUnits: false } },
+    'a unit that moves has two containers',
+  )
 })
 
 t.test('the page of a job needs a name', async (t) => {

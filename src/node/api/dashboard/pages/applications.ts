@@ -146,6 +146,8 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
     updated: all,
     ready: counts.good,
   }
+  // A unit that moves has two rows, and a destroyed one has no record.
+  const replicas = units.filter(({ record, rows }) => record !== undefined && rows.length > 0)
   // One unit of each revision is enough, and a service may have thousands of units.
   const samples = new Map(units.map(({ record, rows }) => [rows[0] && record?.revision, rows]))
   const revisions = [...samples.values()].flat().flatMap((row) => revisionOf(source, row) ?? [])
@@ -158,6 +160,7 @@ export function serviceItem(source: PageSource, service: Service): ServiceItem {
     state: stateOf(service, source.overview),
     sinceMs: status?.progress?.sinceMs ?? null,
     progress: { wanted, updated, ready },
+    hasStoppedUnits: replicas.length > wanted,
     hasSchedule: status !== undefined && scheduleOf(status, source.live.schedules) !== undefined,
     waitsFor: waitText(source, service),
     revisions: [...new Set(revisions)].toSorted((a, b) => a - b),
@@ -183,6 +186,7 @@ function projectItem(source: PageSource, application: Project): ServiceItem {
     ...(items[services.indexOf(worstServiceOf(application))] as ServiceItem),
     name,
     content: services.map((each) => nameInProject(name, each.name)).join(', '),
+    hasStoppedUnits: items.some(({ hasStoppedUnits }) => hasStoppedUnits),
     hasSchedule: items.every(({ hasSchedule }) => hasSchedule),
     counts: sums(items.map(({ counts }) => counts)),
     progress: sums(items.map(({ progress }) => progress)),
