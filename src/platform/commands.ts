@@ -7,6 +7,7 @@ import {
 import { access, constants } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
+import { setImmediate } from 'node:timers/promises'
 import { JangadaError } from '../base/errors.ts'
 import { watchForStall } from './time-limits.ts'
 
@@ -48,6 +49,7 @@ export async function runCommand(
   args: readonly string[],
   options: CommandOptions,
 ): Promise<string> {
+  await waitForOwnLoopTurn()
   const child = spawnWithPipes(program, args, {
     env: { ...process.env, PATH: searchPath(), ...options.env },
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
@@ -77,6 +79,17 @@ export async function runCommand(
     .setEncoding('utf8')
     .on('data', (text: string) => (stdout = appendTail(stdout, text, options.stdoutCharactersMax)))
   return await ended
+}
+
+let lastLoopTurn = Promise.resolve()
+
+/**
+ * Resolves in a separate turn of the event loop for each call, in the order of the calls. Starting a program forks this
+ * process, which blocks its thread for several milliseconds, and the periodic checks of a node often fall due together.
+ */
+function waitForOwnLoopTurn(): Promise<void> {
+  lastLoopTurn = lastLoopTurn.then(() => setImmediate())
+  return lastLoopTurn
 }
 
 /**

@@ -1,3 +1,4 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import t from 'tap'
 import { hasProgram, runCommand } from '../../src/platform/commands.ts'
 import { timeLimit } from '../../src/platform/time-limits.ts'
@@ -31,6 +32,27 @@ t.test('a process without free file descriptors gets an error, and survives', as
     await runCommand('true', [], { timeoutMs: 1000 }).catch(({ code }) => stdout.write(code))`
   const args = ['--nofile=64', process.execPath, '--input-type=module', '--eval', script]
   t.equal(await runCommand('prlimit', args, { timeoutMs }), 'JGD_COMMAND_FAILED')
+})
+
+t.test('the event loop runs between the starts of two programs', async (t) => {
+  let turn = 0
+  let counter: NodeJS.Immediate
+  const countTurns = (): void => {
+    turn += 1
+    counter = setImmediate(countTurns)
+  }
+  const turnsWithStart = new Set<number>()
+  const onStart = (): void => void turnsWithStart.add(turn)
+  countTurns()
+  subscribe('child_process', onStart)
+  t.teardown(() => {
+    clearImmediate(counter)
+    unsubscribe('child_process', onStart)
+  })
+
+  const programs = ['true', 'false', 'no-such-program', 'true', 'true']
+  await Promise.allSettled(programs.map((program) => runCommand(program, [], { timeoutMs })))
+  t.equal(turnsWithStart.size, programs.length)
 })
 
 t.test('lines of standard error are passed on', async (t) => {
