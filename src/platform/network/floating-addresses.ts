@@ -16,6 +16,7 @@ import { readTextIfExists } from '../files/file-tree.ts'
 import { virtualLink } from '../host/kernel-usage.ts'
 import { loadSocketCalls } from '../sockets/socket-calls.ts'
 import * as arp from './arp.ts'
+import { deleteConnections } from './conntrack.ts'
 import { arpTable, ipTable, movedConnectionRules, silenceRules } from './floating-rules.ts'
 import { networkInterfaces, watchNetworkInterfaces } from './interfaces.ts'
 
@@ -52,7 +53,7 @@ export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => (
     // The address works without these. Entries from an earlier time as the holder would reject open connections,
     // because their sequence numbers have moved on.
     await Promise.allSettled([
-      run('conntrack', `-D -d ${address}`),
+      deleteConnections([`--orig-dst ${address}`]),
       run('nft', '-f -', movedConnectionRules),
       run('nft', '-f -', silenceRules([address], ownMacs())),
     ])

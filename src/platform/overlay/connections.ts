@@ -11,6 +11,7 @@ import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
 import type { Destination, OverlayTables } from '../../base/network/overlay.ts'
 import { runCommand } from '../commands.ts'
+import { deleteConnections } from '../network/conntrack.ts'
 import { LinkSocketError } from '../sockets/link-sockets.ts'
 import { encodeSocketAddress, linux, loadSocketCalls } from '../sockets/socket-calls.ts'
 
@@ -21,31 +22,31 @@ const challengeRounds = 4
 /** Linux answers one challenge of a connection in 500 ms. */
 const challengeEveryMs = 600
 const connectionsPerSlice = 64
+/** A challenge to a dead client stays in the buffer for seconds, while the kernel asks for its MAC address. */
+const sendBufferBytes = 64 * 1024 * 1024
 const SOCK_RAW = 3
 const IPPROTO_RAW = 255
 
 /** Differs from each `markOf`, which is an address. */
 const goneMark = 7380
 const table = 'ip jangada-resets'
+const markConnection = `meta mark ${goneMark} ct direction reply ct mark set ${goneMark} meta mark set 0`
 const reject = `ct mark ${goneMark} ct direction original meta l4proto tcp reject with tcp reset`
 /**
  * Each reset loads these rules anew. They run before the address translation, because br_netfilter sends a reset
  * straight to the client, and would not translate it back.
+ *
+ * A challenge passes its mark on to its connection. `conntrack -U` cannot set the marks: version 1.4.7 (Debian 12) fails
+ * after 256 connections, and whenever the clock reaches a full second between two of them.
  */
 const resetRules = `table ${table}
 delete table ${table}
 table ${table} {
+  chain challenges { type filter hook output priority mangle - 1; ${markConnection}; }
   chain from-network { type filter hook prerouting priority mangle; ${reject}; }
   chain from-machine { type filter hook output priority mangle; ${reject}; }
 }
 `
-
-/** Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So `cat` provides a pipe. */
-export async function changeConnections(lines: readonly string[]): Promise<void> {
-  if (lines.length === 0) return
-  const input = `${lines.join('\n')}\n`
-  await runCommand('sh', ['-c', 'cat | conntrack --load-file - >/dev/null'], { ...limits, input })
-}
 
 interface Reply {
   readonly from: Required<Destination>
@@ -98,13 +99,13 @@ export async function deleteStrayFlows(
     const address = parseIpv4(from.address)
     return address !== undefined && subnets.some((subnet) => isIn(subnet, address))
   }
-  const lines = new Set<string>()
+  const filters = new Set<string>()
   for await (const reply of listReplies('-p udp')) {
     const { address, port } = reply.original.to
     if (ports.has(port) && own.has(address) && isStray(reply))
-      lines.add(`-D -p udp --orig-dst ${address} ${filterFor(reply.from)}`)
+      filters.add(`-p udp --orig-dst ${address} ${filterFor(reply.from)}`)
   }
-  await changeConnections([...lines])
+  await deleteConnections([...filters])
 }
 
 /**
@@ -113,12 +114,12 @@ export async function deleteStrayFlows(
  */
 export async function deleteFlowsFrom(containers: ReadonlySet<string>): Promise<void> {
   if (containers.size === 0) return
-  const lines = new Set<string>()
+  const filters = new Set<string>()
   for await (const { to, original } of listReplies('-p udp')) {
     if (containers.has(original.from) && to.address !== original.from)
-      lines.add(`-D -p udp --orig-src ${original.from}`)
+      filters.add(`-p udp --orig-src ${original.from}`)
   }
-  await changeConnections([...lines])
+  await deleteConnections([...filters])
 }
 
 /** See `OverlayDevice.resetConnections`. */
@@ -127,30 +128,29 @@ export async function resetConnections(
   codeDirectory: string,
   willRetry: boolean,
 ): Promise<void> {
-  const marked = destinations.map((each) => `-p tcp ${filterFor(each)} --mark ${goneMark}`)
-  // If a client has not answered, its next packet then goes to a live container, which resets it.
-  const deleteMarked = () => changeConnections(marked.map((each) => `-D ${each}`))
+  const filters = destinations.map((each) => `-p tcp ${filterFor(each)}`)
   try {
-    await changeConnections(marked.map((each) => `-U ${each}`))
     await runCommand('nft', ['-f', '-'], { ...limits, input: resetRules })
-    await challengeClients(destinations, `-p tcp --mark ${goneMark}`, codeDirectory)
+    await challengeClients(destinations, codeDirectory, goneMark)
   } catch (error) {
-    if (!willRetry) await deleteMarked()
+    if (!willRetry) await deleteConnections(filters)
     throw error
   }
-  await deleteMarked()
+  // If a client has not answered, its next packet then goes to a live container, which resets it.
+  await deleteConnections(filters.map((each) => `${each} --mark ${goneMark}`))
 }
 
 /** See `OverlayDevice.checkConnections`. */
 export const checkConnections = (
   destinations: readonly Destination[],
   codeDirectory: string,
-): Promise<void> => challengeClients(destinations, '-p tcp', codeDirectory)
+): Promise<void> => challengeClients(destinations, codeDirectory)
 
+/** With `mark`, the challenges carry it, and only connections that have got it in the first round are challenged again. */
 async function challengeClients(
   destinations: readonly Destination[],
-  filter: string,
   codeDirectory: string,
+  mark?: number,
 ): Promise<void> {
   const wanted = new Set(destinations.map(filterFor))
   const isWanted = ({ from }: Reply): boolean =>
@@ -159,8 +159,15 @@ async function challengeClients(
   const type = SOCK_RAW | linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC
   const socket = calls.socket(linux.AF_INET, type, IPPROTO_RAW)
   if (socket < 0) throw new LinkSocketError('cannot open a raw socket', calls.errno())
+  const setOption = (option: number, value: number): boolean =>
+    calls.setsockopt(socket, linux.SOL_SOCKET, option, Uint32Array.of(value), 4) === 0
   try {
+    // In a user namespace this fails, which leaves the default size.
+    setOption(linux.SO_SNDBUFFORCE, sendBufferBytes)
+    if (mark !== undefined && !setOption(linux.SO_MARK, mark))
+      throw new LinkSocketError('cannot mark the packets of a raw socket', calls.errno())
     for (let round = 0; round < challengeRounds; round += 1) {
+      const filter = round === 0 || mark === undefined ? '-p tcp' : `-p tcp --mark ${mark}`
       let hasSent = false
       for await (const reply of listReplies(filter)) {
         if (!isWanted(reply)) continue

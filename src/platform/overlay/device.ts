@@ -21,9 +21,9 @@ import {
 import type { OverlayDevice } from '../../ports/network/overlay.ts'
 import { runCommand } from '../commands.ts'
 import { readTextIfExists } from '../files/file-tree.ts'
+import { deleteConnections } from '../network/conntrack.ts'
 import { ensureChains } from '../network/iptables.ts'
 import {
-  changeConnections,
   checkConnections,
   deleteFlowsFrom,
   deleteStrayFlows,
@@ -49,7 +49,7 @@ import {
   overlayTable,
   routesTo,
   routeTable,
-  staleConnectionDeletions,
+  stalePortConnections,
 } from './rules.ts'
 import { connectWireguardPeers, isWireguardIntact, setUpWireguard } from './wireguard.ts'
 import { parseRoutes } from '../network/routes.ts'
@@ -95,14 +95,14 @@ export class KernelOverlay implements OverlayDevice {
   /** The addresses of this machine's containers that have ended. */
   readonly #endedContainers = new Set<string>()
   readonly #deleteTask = new CoalescedTask(async () => {
-    const lines = [...this.#staleConnections]
+    const filters = [...this.#staleConnections]
     this.#staleConnections.clear()
     const ports = new Set(this.#openedUdpPorts)
     this.#openedUdpPorts.clear()
     const ended = new Set(this.#endedContainers)
     this.#endedContainers.clear()
     // Failures are ignored, because the overlay works without conntrack.
-    await succeeds(changeConnections(lines))
+    await succeeds(deleteConnections(filters))
     await succeeds(deleteStrayFlows(ports, this.#tables))
     await succeeds(deleteFlowsFrom(ended))
   })
@@ -134,7 +134,7 @@ export class KernelOverlay implements OverlayDevice {
     }
     for (const port of openedUdpPorts(haveMachinesChanged ? undefined : this.#tables, tables))
       this.#openedUdpPorts.add(port)
-    this.#deleteConnections(staleConnectionDeletions(this.#tables ?? tables, tables))
+    this.#deleteLater(stalePortConnections(this.#tables ?? tables, tables))
     this.#machines = machines
     this.#tables = tables
   }
@@ -143,12 +143,12 @@ export class KernelOverlay implements OverlayDevice {
     await this.#networksTable.apply(networkRules(tables))
     for (const address of containersOf(this.#networks ?? tables).difference(containersOf(tables)))
       this.#endedContainers.add(address)
-    this.#deleteConnections(staleVirtualConnections(this.#networks ?? tables, tables))
+    this.#deleteLater(staleVirtualConnections(this.#networks ?? tables, tables))
     this.#networks = tables
   }
 
-  #deleteConnections(lines: readonly string[]): void {
-    for (const line of lines) this.#staleConnections.add(line)
+  #deleteLater(filters: readonly string[]): void {
+    for (const filter of filters) this.#staleConnections.add(filter)
     this.#deleteTask.request()
   }
 

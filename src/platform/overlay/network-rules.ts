@@ -86,7 +86,7 @@ export function networkRules({ networks, internal }: NetworkTables): Ruleset {
   return { frame, chains }
 }
 
-/** See `staleConnectionDeletions`. */
+/** See `stalePortConnections`. */
 export function staleVirtualConnections(
   before: NetworkTables,
   after: NetworkTables,
@@ -101,7 +101,7 @@ export function staleVirtualConnections(
         ),
     )
   return [...routesOf(before, after).difference(routesOf(after, before))].flatMap((route) => [
-    `-D -p tcp --state SYN_SENT ${route}`,
-    `-D -p udp ${route}`,
+    `-p tcp --state SYN_SENT ${route}`,
+    `-p udp ${route}`,
   ])
 }

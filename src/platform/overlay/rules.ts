@@ -256,12 +256,12 @@ export function forwardingTo(peer: OverlayPeer): string {
 }
 
 /**
- * Returns `conntrack --load-file` lines that delete the connections whose route differs between `before` and `after`.
+ * Returns `conntrack` filters that match the connections whose route differs between `before` and `after`.
  * The kernel chooses a backend only for the first packet. Without the deletions, a client would repeat its SYN to a
  * dead machine until the client gives up, and a UDP flow would never move. kube-proxy deletes UDP entries for the same
  * reason. Open TCP connections stay.
  */
-export function staleConnectionDeletions(
+export function stalePortConnections(
   before: OverlayTables,
   after: OverlayTables,
 ): readonly string[] {
@@ -270,7 +270,7 @@ export function staleConnectionDeletions(
       ports.flatMap(({ protocol, backends }) => {
         const filter = protocol === 'tcp' ? '-p tcp --state SYN_SENT' : '-p udp'
         return backends.map(
-          ({ address, port }) => `-D ${filter} --reply-src ${address} --reply-port-src ${port}`,
+          ({ address, port }) => `${filter} --reply-src ${address} --reply-port-src ${port}`,
         )
       }),
     )

@@ -41,6 +41,7 @@ export const linux = {
   SO_BINDTODEVICE: 25,
   SO_SNDBUFFORCE: 32,
   SO_RCVBUFFORCE: 33,
+  SO_MARK: 36,
   SOL_UDP: 17,
   UDP_SEGMENT: 103,
   POLLIN: 1,

@@ -34,6 +34,12 @@ const calls = {
     )
     return calls.ping(name)
   },
+  async connectMany(count: number, address: string, port: number) {
+    for (let at = 0; at < count; at += 1) await calls.connect(`one of many: ${at}`, address, port)
+  },
+  statesOfMany: (count: number): string[] => [
+    ...new Set(Array.from({ length: count }, (_, at) => calls.state(`one of many: ${at}`))),
+  ],
   async ping(name: string) {
     calls.write(name, 'ping')
     return String(await once(sockets.get(name)!, 'data'))

@@ -168,6 +168,21 @@ await t.test('a reset leaves other addresses and ports alone', async (t) => {
   t.same([await app.call('state', 'gone'), await app.call('ping', 'stays')], ['ECONNRESET', 'pong'])
 })
 
+await t.test('one reset ends hundreds of connections', async (t) => {
+  await app.call('connectMany', 600, address, 5433)
+  t.equal(await near.call('tryReset', [{ address, port: 5433 }]), null)
+  t.same(await app.call('statesOfMany', 600), ['ECONNRESET'])
+})
+
+await t.test('clients that do not answer delay no other, and are forgotten', async (t) => {
+  const silent = `-A -p tcp -s 10.192.6.5 -d ${address} --dport 5433 --state ESTABLISHED -t 600`
+  near.shell(`seq -f '${silent} --sport %g' 1000 | conntrack --load-file - >/dev/null`)
+  await app.call('connectMany', 20, address, 5433)
+  t.equal(await near.call('tryReset', [{ address, port: 5433 }]), null)
+  t.same(await app.call('statesOfMany', 20), ['ECONNRESET'])
+  t.equal(near.shell('conntrack -L -s 10.192.6.5 2>/dev/null | wc -l').trim(), '0')
+})
+
 await t.test('an idle connection does not hang because its first reset has failed', async (t) => {
   await app.call('connect', 'idle', address, 5433)
   // No other program can change a table that a running one owns.
