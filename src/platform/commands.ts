@@ -34,6 +34,8 @@ export interface ProgramOptions {
   /** How many characters to keep from the end of standard output. One MiB by default. */
   readonly stdoutCharactersMax?: number
   readonly input?: string
+  /** Called with each line of standard output, as the program writes it. */
+  readonly onStdoutLine?: (line: string) => void
   /** Called with each line of standard error, as the program writes it. */
   readonly onStderrLine?: (line: string) => void
   readonly signal?: AbortSignal
@@ -69,6 +71,9 @@ export async function runCommand(
   child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = appendTail(stderr, text)))
   if (options.onStderrLine !== undefined) {
     createInterface({ input: child.stderr }).on('line', options.onStderrLine)
+  }
+  if (options.onStdoutLine !== undefined) {
+    createInterface({ input: child.stdout }).on('line', options.onStdoutLine)
   }
   // A program may exit without reading its input. Then the write fails with EPIPE, which is ignored: only the
   // exit code counts.

@@ -55,6 +55,13 @@ t.test('the event loop runs between the starts of two programs', async (t) => {
   t.equal(turnsWithStart.size, programs.length)
 })
 
+t.test('all lines of standard output are passed on, although only its end is kept', async (t) => {
+  let count = 0
+  const options = { timeoutMs, stdoutCharactersMax: 7, onStdoutLine: () => (count += 1) }
+  t.equal(await runCommand('seq', ['100000'], options), '100000\n')
+  t.equal(count, 100_000)
+})
+
 t.test('lines of standard error are passed on', async (t) => {
   const lines: string[] = []
   const script = 'echo one >&2; echo two >&2'

@@ -15,8 +15,7 @@ import { deleteConnections } from '../network/conntrack.ts'
 import { LinkSocketError } from '../sockets/link-sockets.ts'
 import { encodeSocketAddress, linux, loadSocketCalls } from '../sockets/socket-calls.ts'
 
-/** The output has room for about 200,000 connections. */
-const limits = { timeoutMs: 30_000, stdoutCharactersMax: 32 * 1024 * 1024 }
+const timeoutMs = 30_000
 /** Packets get lost, and older kernels send at most 1,000 challenge ACKs a second. */
 const challengeRounds = 4
 /** Linux answers one challenge of a connection in 500 ms. */
@@ -58,22 +57,33 @@ interface Reply {
 const connectionPattern =
   / src=(\S+) dst=(\S+) sport=\d+ dport=(\d+).* src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)/
 
-/** The addresses of each connection's replies, before they are translated. Leaves out closed and unopened TCP. */
-async function* listReplies(filter: string): AsyncGenerator<Reply> {
-  const text = await runCommand('conntrack', `-L -f ipv4 ${filter}`.split(' '), limits)
-  let count = 0
-  for (const [line] of text.matchAll(/.+/g)) {
-    count += 1
-    if (count % connectionsPerSlice === 0) await setImmediate()
-    const found = connectionPattern.exec(line)
-    if (found === null || / (SYN_SENT|TIME_WAIT|CLOSE) /.test(line)) continue
-    const [, client = '', server = '', serverPort, from = '', to = '', fromPort, toPort] = found
-    yield {
-      from: { address: from, port: Number(fromPort) },
-      to: { address: to, port: Number(toPort) },
-      original: { from: client, to: { address: server, port: Number(serverPort) } },
-    }
+/** The addresses of a connection's replies, before they are translated. Undefined for closed and unopened TCP. */
+function parseReply(line: string): Reply | undefined {
+  const found = connectionPattern.exec(line)
+  if (found === null || / (SYN_SENT|TIME_WAIT|CLOSE) /.test(line)) return undefined
+  const [, client = '', server = '', serverPort, from = '', to = '', fromPort, toPort] = found
+  return {
+    from: { address: from, port: Number(fromPort) },
+    to: { address: to, port: Number(toPort) },
+    original: { from: client, to: { address: server, port: Number(serverPort) } },
   }
+}
+
+/** Keeps only what is wanted in memory, because a busy machine tracks hundreds of thousands of connections. */
+async function listReplies(
+  filter: string,
+  isWanted: (reply: Reply) => boolean,
+): Promise<readonly Reply[]> {
+  const replies: Reply[] = []
+  await runCommand('conntrack', `-L -f ipv4 ${filter}`.split(' '), {
+    timeoutMs,
+    stdoutCharactersMax: 1024,
+    onStdoutLine: (line) => {
+      const reply = parseReply(line)
+      if (reply !== undefined && isWanted(reply)) replies.push(reply)
+    },
+  })
+  return replies
 }
 
 const filterFor = ({ address, port }: Destination): string =>
@@ -88,7 +98,7 @@ export async function deleteStrayFlows(
   tables: OverlayTables | undefined,
 ): Promise<void> {
   if (ports.size === 0 || tables === undefined) return
-  const routes = await runCommand('ip', '-4 route show table local'.split(' '), limits)
+  const routes = await runCommand('ip', '-4 route show table local'.split(' '), { timeoutMs })
   const own = new Set(routes.match(/(?<=^local )\S+/gm))
   const backends = new Set(tables.ports.flatMap((route) => route.backends.map(filterFor)))
   const subnets = [tables.own, ...tables.peers].flatMap(({ subnet }) => parseSubnet(subnet) ?? [])
@@ -99,13 +109,14 @@ export async function deleteStrayFlows(
     const address = parseIpv4(from.address)
     return address !== undefined && subnets.some((subnet) => isIn(subnet, address))
   }
-  const filters = new Set<string>()
-  for await (const reply of listReplies('-p udp')) {
+  const flows = await listReplies('-p udp', (reply) => {
     const { address, port } = reply.original.to
-    if (ports.has(port) && own.has(address) && isStray(reply))
-      filters.add(`-p udp --orig-dst ${address} ${filterFor(reply.from)}`)
-  }
-  await deleteConnections([...filters])
+    return ports.has(port) && own.has(address) && isStray(reply)
+  })
+  const filters = flows.map(
+    ({ from, original }) => `-p udp --orig-dst ${original.to.address} ${filterFor(from)}`,
+  )
+  await deleteConnections([...new Set(filters)])
 }
 
 /**
@@ -114,12 +125,12 @@ export async function deleteStrayFlows(
  */
 export async function deleteFlowsFrom(containers: ReadonlySet<string>): Promise<void> {
   if (containers.size === 0) return
-  const filters = new Set<string>()
-  for await (const { to, original } of listReplies('-p udp')) {
-    if (containers.has(original.from) && to.address !== original.from)
-      filters.add(`-p udp --orig-src ${original.from}`)
-  }
-  await deleteConnections([...filters])
+  const flows = await listReplies(
+    '-p udp',
+    ({ to, original }) => containers.has(original.from) && to.address !== original.from,
+  )
+  const filters = flows.map(({ original }) => `-p udp --orig-src ${original.from}`)
+  await deleteConnections([...new Set(filters)])
 }
 
 /** See `OverlayDevice.resetConnections`. */
@@ -129,29 +140,37 @@ export async function resetConnections(
   willRetry: boolean,
 ): Promise<void> {
   const filters = destinations.map((each) => `-p tcp ${filterFor(each)}`)
+  let areAllMarked: boolean
   try {
-    await runCommand('nft', ['-f', '-'], { ...limits, input: resetRules })
-    await challengeClients(destinations, codeDirectory, goneMark)
+    await runCommand('nft', ['-f', '-'], { timeoutMs, input: resetRules })
+    areAllMarked = await challengeClients(destinations, codeDirectory, goneMark)
   } catch (error) {
     if (!willRetry) await deleteConnections(filters)
     throw error
   }
-  // If a client has not answered, its next packet then goes to a live container, which resets it.
-  await deleteConnections(filters.map((each) => `${each} --mark ${goneMark}`))
+  // If a client has not answered, its next packet then goes to a live container, which resets it. Only the
+  // marks tell old connections from later ones, so without them all are forgotten.
+  const marked = filters.map((each) => `${each} --mark ${goneMark}`)
+  await deleteConnections(areAllMarked ? marked : filters)
 }
 
 /** See `OverlayDevice.checkConnections`. */
-export const checkConnections = (
+export async function checkConnections(
   destinations: readonly Destination[],
   codeDirectory: string,
-): Promise<void> => challengeClients(destinations, codeDirectory)
+): Promise<void> {
+  await challengeClients(destinations, codeDirectory)
+}
 
-/** With `mark`, the challenges carry it, and only connections that have got it in the first round are challenged again. */
+/**
+ * With `mark`, the challenges carry it, and only connections that have got it in the first round are challenged again.
+ * Resolves with false if the kernel has refused a challenge of that round, for example for lack of a route.
+ */
 async function challengeClients(
   destinations: readonly Destination[],
   codeDirectory: string,
   mark?: number,
-): Promise<void> {
+): Promise<boolean> {
   const wanted = new Set(destinations.map(filterFor))
   const isWanted = ({ from }: Reply): boolean =>
     wanted.has(filterFor(from)) || wanted.has(filterFor({ address: from.address }))
@@ -166,20 +185,21 @@ async function challengeClients(
     setOption(linux.SO_SNDBUFFORCE, sendBufferBytes)
     if (mark !== undefined && !setOption(linux.SO_MARK, mark))
       throw new LinkSocketError('cannot mark the packets of a raw socket', calls.errno())
+    let hasSentAll = true
     for (let round = 0; round < challengeRounds; round += 1) {
       const filter = round === 0 || mark === undefined ? '-p tcp' : `-p tcp --mark ${mark}`
-      let hasSent = false
-      for await (const reply of listReplies(filter)) {
-        if (!isWanted(reply)) continue
+      const replies = await listReplies(filter, isWanted)
+      if (replies.length === 0) break
+      for (const [at, reply] of replies.entries()) {
+        if (at % connectionsPerSlice === 0) await setImmediate()
         const packet = synAck(reply)
         const to = encodeSocketAddress(reply.to.address, 0)
-        // A failure is like a lost packet.
-        calls.sendto(socket, packet, packet.length, 0, to, to.length)
-        hasSent = true
+        const result = calls.sendto(socket, packet, packet.length, 0, to, to.length)
+        if (round === 0 && result < 0) hasSentAll = false
       }
-      if (!hasSent) return
       await sleep(challengeEveryMs)
     }
+    return hasSentAll
   } finally {
     closeSync(socket)
   }

@@ -183,6 +183,13 @@ await t.test('clients that do not answer delay no other, and are forgotten', asy
   t.equal(near.shell('conntrack -L -s 10.192.6.5 2>/dev/null | wc -l').trim(), '0')
 })
 
+await t.test('a connection is forgotten if its client cannot be challenged', async (t) => {
+  near.shell(`ip route add unreachable 10.99.0.1
+    conntrack -I -p tcp -s 10.99.0.1 -d ${address} --sport 1 --dport 5433 --state ESTABLISHED -t 600 2>&1`)
+  await near.call('reset', [{ address, port: 5433 }])
+  t.equal(near.shell('conntrack -L -s 10.99.0.1 2>/dev/null'), '')
+})
+
 await t.test('an idle connection does not hang because its first reset has failed', async (t) => {
   await app.call('connect', 'idle', address, 5433)
   // No other program can change a table that a running one owns.
