@@ -12,8 +12,9 @@ const timeoutMs = 30_000
 export async function deleteConnections(filters: readonly string[]): Promise<void> {
   if (filters.length === 0) return
   const input = filters.map((filter) => `-D ${filter}\n`).join('')
-  // Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So `cat` provides a pipe.
-  const script = 'cat | conntrack --load-file - >/dev/null'
+  // Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So a here-document provides a pipe.
+  // `exec` lets the time limit end conntrack itself, which would otherwise go on to delete newer connections.
+  const script = 'exec conntrack --load-file - >/dev/null <<END\n$(cat)\nEND'
   const deadline = performance.now() + timeoutMs
   for (;;) {
     try {

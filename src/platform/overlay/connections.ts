@@ -140,18 +140,16 @@ export async function resetConnections(
   willRetry: boolean,
 ): Promise<void> {
   const filters = destinations.map((each) => `-p tcp ${filterFor(each)}`)
-  let areAllMarked: boolean
   try {
     await runCommand('nft', ['-f', '-'], { timeoutMs, input: resetRules })
-    areAllMarked = await challengeClients(destinations, codeDirectory, goneMark)
+    await challengeClients(destinations, codeDirectory, goneMark)
   } catch (error) {
     if (!willRetry) await deleteConnections(filters)
     throw error
   }
   // If a client has not answered, its next packet then goes to a live container, which resets it. Only the
-  // marks tell old connections from later ones, so without them all are forgotten.
-  const marked = filters.map((each) => `${each} --mark ${goneMark}`)
-  await deleteConnections(areAllMarked ? marked : filters)
+  // marks tell old connections from later ones.
+  await deleteConnections(filters.map((each) => `${each} --mark ${goneMark}`))
 }
 
 /** See `OverlayDevice.checkConnections`. */
@@ -162,44 +160,54 @@ export async function checkConnections(
   await challengeClients(destinations, codeDirectory)
 }
 
-/**
- * With `mark`, the challenges carry it, and only connections that have got it in the first round are challenged again.
- * Resolves with false if the kernel has refused a challenge of that round, for example for lack of a route.
- */
+/** With `mark`, the challenges carry it, and only connections that have got it in the first round are challenged again. */
 async function challengeClients(
   destinations: readonly Destination[],
   codeDirectory: string,
   mark?: number,
-): Promise<boolean> {
+): Promise<void> {
   const wanted = new Set(destinations.map(filterFor))
   const isWanted = ({ from }: Reply): boolean =>
     wanted.has(filterFor(from)) || wanted.has(filterFor({ address: from.address }))
+  for (let round = 0; round < challengeRounds; round += 1) {
+    const filter = round === 0 || mark === undefined ? '-p tcp' : `-p tcp --mark ${mark}`
+    const replies = await listReplies(filter, isWanted)
+    if (replies.length === 0) break
+    const unsent = await sendChallenges(replies, codeDirectory, mark)
+    // A socket that is bound to a device needs no route. These challenges reach nobody, but they set the marks.
+    if (round === 0 && mark !== undefined) await sendChallenges(unsent, codeDirectory, mark, 'lo')
+    await sleep(challengeEveryMs)
+  }
+}
+
+/** Resolves with those that the kernel has refused, for example for lack of a route. */
+async function sendChallenges(
+  replies: readonly Reply[],
+  codeDirectory: string,
+  mark: number | undefined,
+  device?: string,
+): Promise<readonly Reply[]> {
   const calls = loadSocketCalls(codeDirectory)
   const type = SOCK_RAW | linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC
   const socket = calls.socket(linux.AF_INET, type, IPPROTO_RAW)
   if (socket < 0) throw new LinkSocketError('cannot open a raw socket', calls.errno())
-  const setOption = (option: number, value: number): boolean =>
-    calls.setsockopt(socket, linux.SOL_SOCKET, option, Uint32Array.of(value), 4) === 0
+  const setOption = (option: number, value: Uint8Array | Uint32Array): boolean =>
+    calls.setsockopt(socket, linux.SOL_SOCKET, option, value, value.byteLength) === 0
   try {
     // In a user namespace this fails, which leaves the default size.
-    setOption(linux.SO_SNDBUFFORCE, sendBufferBytes)
-    if (mark !== undefined && !setOption(linux.SO_MARK, mark))
+    setOption(linux.SO_SNDBUFFORCE, Uint32Array.of(sendBufferBytes))
+    if (mark !== undefined && !setOption(linux.SO_MARK, Uint32Array.of(mark)))
       throw new LinkSocketError('cannot mark the packets of a raw socket', calls.errno())
-    let hasSentAll = true
-    for (let round = 0; round < challengeRounds; round += 1) {
-      const filter = round === 0 || mark === undefined ? '-p tcp' : `-p tcp --mark ${mark}`
-      const replies = await listReplies(filter, isWanted)
-      if (replies.length === 0) break
-      for (const [at, reply] of replies.entries()) {
-        if (at % connectionsPerSlice === 0) await setImmediate()
-        const packet = synAck(reply)
-        const to = encodeSocketAddress(reply.to.address, 0)
-        const result = calls.sendto(socket, packet, packet.length, 0, to, to.length)
-        if (round === 0 && result < 0) hasSentAll = false
-      }
-      await sleep(challengeEveryMs)
+    if (device !== undefined && !setOption(linux.SO_BINDTODEVICE, Buffer.from(device)))
+      throw new LinkSocketError(`cannot bind a raw socket to ${device}`, calls.errno())
+    const unsent: Reply[] = []
+    for (const [at, reply] of replies.entries()) {
+      if (at % connectionsPerSlice === 0) await setImmediate()
+      const packet = synAck(reply)
+      const to = encodeSocketAddress(reply.to.address, 0)
+      if (calls.sendto(socket, packet, packet.length, 0, to, to.length) < 0) unsent.push(reply)
     }
-    return hasSentAll
+    return unsent
   } finally {
     closeSync(socket)
   }

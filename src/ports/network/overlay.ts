@@ -37,9 +37,8 @@ export interface OverlayDevice {
   listeningPorts(): Promise<ReadonlySet<string>>
   /**
    * Resets the open TCP connections that lead from or through this machine to these destinations, even if their clients
-   * send nothing. Later connections are not affected, unless a client is unreachable. Rejects if a program or the kernel
-   * fails. Unless the caller `willRetry`, the kernel then forgets the connections, which ends at least those whose
-   * clients send.
+   * send nothing. Later connections are not affected. Rejects if a program or the kernel fails. Unless the caller
+   * `willRetry`, the kernel then forgets the connections, which ends at least those whose clients send.
    */
   resetConnections(destinations: readonly Destination[], willRetry: boolean): Promise<void>
   /** Like `resetConnections`, but only makes the clients send a packet. The destination resets those that it does not know. */

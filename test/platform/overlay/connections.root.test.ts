@@ -190,6 +190,31 @@ await t.test('a connection is forgotten if its client cannot be challenged', asy
   t.equal(near.shell('conntrack -L -s 10.99.0.1 2>/dev/null'), '')
 })
 
+await t.test('a connection that opens during a reset is left alone', async (t) => {
+  // The silent client makes the reset last, and the other one has no route.
+  near.shell('ip route replace unreachable 10.99.0.1')
+  for (const client of ['10.192.6.5', '10.99.0.1'])
+    near.shell(
+      `conntrack -I -p tcp -s ${client} -d ${address} --sport 1 --dport 5432 --state ESTABLISHED -t 600 2>&1`,
+    )
+  await app.call('connect', 'earlier', '10.255.255.1', 5432)
+  const reset = near.call('reset', [{ address }])
+  await until(async () => (await app.call('state', 'earlier')) === 'ECONNRESET')
+  await app.call('connect', 'later', '10.255.255.1', 5432)
+  await reset
+  // Without its entry, the server's next packet would not be translated.
+  t.match(near.shell('conntrack -L -d 10.255.255.1 2>/dev/null'), /ESTABLISHED/)
+  t.equal(await app.call('ping', 'later'), 'pong')
+})
+
+await t.test('a reset works on a machine that does not track loopback traffic', async (t) => {
+  await app.call('connect', 'idle', address, 5433)
+  near.shell('iptables -t raw -I OUTPUT -o lo -j NOTRACK')
+  await near.call('reset', [{ address, port: 5433 }])
+  near.shell('iptables -t raw -D OUTPUT -o lo -j NOTRACK')
+  t.equal(await app.call('state', 'idle'), 'ECONNRESET')
+})
+
 await t.test('an idle connection does not hang because its first reset has failed', async (t) => {
   await app.call('connect', 'idle', address, 5433)
   // No other program can change a table that a running one owns.
