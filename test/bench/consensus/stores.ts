@@ -3,6 +3,8 @@ import path from 'node:path'
 import { parseToken, formatBearer } from '../../../src/core/trust/token-text.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { waitForNode, nodeService, clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
+import { leaderOf } from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
 import { runOrThrow } from '../../../rack/processes/processes.ts'
 import type { Rack } from '../../../rack/rack.ts'
 import { until } from '../../../rack/until.ts'
@@ -72,7 +74,11 @@ async function startJangada(rack: Rack, security: Security): Promise<RunningStor
   const output = await rack.sh('n1', [jangadaPath, 'token', 'add', '--scope', 'admin', '--json'])
   const token = parseToken((JSON.parse(output) as { token: string }).token)
   const bearer = token === undefined || security === 'plain' ? {} : { bearer: formatBearer(token) }
-  const endpoints = await endpointsOf(rack, security, '/run/jangada/jangada.sock', apiPort)
+  const leader = leaderOf(await statusOf(rack, 'n1'))
+  const endpoints = await endpointsOf(rack, leader, security, {
+    socket: '/run/jangada/jangada.sock',
+    port: apiPort,
+  })
   return {
     name: 'jangada',
     service: nodeService,
@@ -89,6 +95,12 @@ async function startJangada(rack: Rack, security: Security): Promise<RunningStor
 
 async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> {
   const programs = await etcdPrograms()
+  const etcdctl = [
+    'env',
+    'ETCDCTL_API=3',
+    path.join(programs, 'etcdctl'),
+    ...etcdctlFlags(security),
+  ]
   for (const name of members) await rack.sh(name, ['rm', '-rf', etcdDirectory])
   const start = async (): Promise<void> => {
     const argvs = members.map((name) =>
@@ -103,20 +115,17 @@ async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> 
     const errorDetails = () => rack.logs('n1', etcdService, 20)
     const wait = { what: 'etcd has a leader', timeoutMs: readyTimeoutMs, errorDetails }
     await until(rack.clock, wait, async () => {
-      const etcdctl = path.join(programs, 'etcdctl')
-      const argv = [etcdctl, ...etcdctlFlags(security), 'put', 'ready', 'yes']
-      const { code } = await rack.exec('n1', ['env', 'ETCDCTL_API=3', ...argv])
+      const { code } = await rack.exec('n1', [...etcdctl, 'put', 'ready', 'yes'])
       return code === 0 ? true : undefined
     })
     await sleep(rack.clock, settleMs)
   }
   await start()
-  const endpoints = await endpointsOf(
-    rack,
-    security,
-    `${etcdSocketDirectory}/${etcdSocketName}`,
-    clientPort,
-  )
+  const leader = await etcdLeader(rack, etcdctl)
+  const endpoints = await endpointsOf(rack, leader, security, {
+    socket: `${etcdSocketDirectory}/${etcdSocketName}`,
+    port: clientPort,
+  })
   return {
     name: 'etcd',
     service: etcdService,
@@ -128,6 +137,15 @@ async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> 
     },
     stop: async () => void (await stopAll(rack, etcdService)),
   }
+}
+
+async function etcdLeader(rack: Rack, etcdctl: readonly string[]): Promise<string> {
+  for (const name of members) {
+    const status = await rack.sh(name, [...etcdctl, 'endpoint', 'status'])
+    const [_endpoint, _id, _version, _size, isLeader] = status.split(', ')
+    if (isLeader === 'true') return name
+  }
+  throw new Error('etcd has no leader')
 }
 
 const etcdctlFlags = (security: Security): string[] =>
@@ -164,14 +182,19 @@ function etcdFlags(rack: Rack, name: string, security: Security): string[] {
   ].flat()
 }
 
+/**
+ * The leader comes first, so that a single client talks to the leader of either store. A put through a follower
+ * takes a quarter longer.
+ */
 async function endpointsOf(
   rack: Rack,
+  leader: string,
   security: Security,
-  socket: string,
-  port: number,
+  { socket, port }: { readonly socket: string; readonly port: number },
 ): Promise<Endpoint[]> {
+  const followers = members.filter((name) => name !== leader)
   return Promise.all(
-    members.map(async (name): Promise<Endpoint> => {
+    [leader, ...followers].map(async (name): Promise<Endpoint> => {
       if (security === 'tls') return { kind: 'tls', host: rack.host(name).address, port }
       return { kind: 'socket', path: `/proc/${await rack.initPid(name)}/root${socket}` }
     }),

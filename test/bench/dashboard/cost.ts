@@ -31,8 +31,17 @@ async function cpuWhileChanging({ seconds, cpuMs, changeUnit }: CostOptions): Pr
   return (100 * ((await cpuMs()) - beforeMs)) / (performance.now() - startMs)
 }
 
+/**
+ * Discards a first measurement, which includes work that V8 does only once: it collects the garbage of the setup, and
+ * compiles the code that handles a change.
+ */
+async function settledCpu(options: CostOptions): Promise<number> {
+  await cpuWhileChanging(options)
+  return cpuWhileChanging(options)
+}
+
 /** Call this before any dashboard is opened: after a visit, the node keeps watching the records for ten minutes. */
-export const measureWithoutDashboards = cpuWhileChanging
+export const measureWithoutDashboards = settledCpu
 
 /** `percentWithoutDashboards`: the result of `measureWithoutDashboards`. */
 export async function measureCost(
@@ -55,9 +64,7 @@ export async function measureCost(
   try {
     const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]()
     if ((await lines.next()).value !== 'open') throw new Error('the dashboards did not open')
-    // The first measurement is discarded, because V8 compiles the rendering code during the first changes.
-    await cpuWhileChanging(options)
-    const used = await cpuWhileChanging(options)
+    const used = await settledCpu(options)
     child.stdin.end()
     const deltas = Number((await lines.next()).value)
     return [
