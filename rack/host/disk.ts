@@ -41,9 +41,10 @@ export async function prepareDisk(rack: RackSpec, host: HostSpec): Promise<void>
     await mkdir(at(name), { recursive: true })
   }
   const extraSettings = await readFile(at(extraDaemonSettingsFile), 'utf8').catch(() => '{}')
+  const units = { ...(await readPackagedUnits()), ...rackUnits() }
   await Promise.all([
     writeFiles(at('files'), systemFiles(rack, host)),
-    writeFiles(at('units'), { ...(await readPackagedUnits()), ...rackUnits() }),
+    writeFiles(at('units'), units),
     writeFiles(directory, {
       [bootScriptFile]: hostBootScript,
       product_uuid: `${host.uuid}\n`,

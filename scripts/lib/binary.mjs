@@ -41,10 +41,7 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
 
 /** A copy of `daemonV8Flags` in `src/platform/runtime/large-heap.ts`, because this script cannot import TypeScript. */
-export const daemonV8Flags = [
-  '--no-separate-gc-phases',
-  '--external-memory-accounted-in-global-limit',
-]
+export const daemonV8Flags = ['--external-memory-accounted-in-global-limit']
 
 /**
  * The code caches of the program's two bundles, each with the command that the build runs to fill it. entry.cjs chooses

@@ -123,7 +123,7 @@ export async function bundle(entry, outfile, plugins = []) {
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node24',
+    target: 'node26',
     // A dynamic import becomes a deferred require of a module inside the bundle. The module's body runs only
     // at that time. A single executable has no other way to import.
     supported: { 'dynamic-import': false },

@@ -42,7 +42,7 @@ async function bundleClient() {
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node24',
+    target: 'node26',
     minifyWhitespace: true,
     lineLimit: 160,
     legalComments: 'none',

@@ -1,5 +1,5 @@
-/** Implements `ports/Metrics` with prom-client. `GET /metrics` reads the metrics. */
-import type * as Prometheus from 'prom-client'
+/** Implements `ports/Metrics` with Prometheus' client library. `GET /metrics` reads the metrics. */
+import type * as Prometheus from '@prometheus-io/client'
 import { assert } from '../base/assert.ts'
 import { metricHelp } from '../ports/metrics.ts'
 import type { MetricLabels, MetricName, Metrics, Sample } from '../ports/metrics.ts'
@@ -31,7 +31,7 @@ const bucketsOf = (name: MetricName): number[] =>
 const droppedName = 'jangada_metric_updates_dropped_total' satisfies MetricName
 
 export async function openMetrics(): Promise<MetricsRegistry> {
-  const prometheus = await import('prom-client')
+  const prometheus = await import('@prometheus-io/client')
   const registry = new prometheus.Registry()
   collectProcessMetrics(prometheus, registry)
   const series = new LabelSetLimit()
@@ -104,17 +104,23 @@ function registryOf(
 }
 
 /**
- * Collects prom-client's default metrics, except the statistics of the event loop's lag. The sampler for the lag would
- * wake the process 100 times a second, and `jangada_event_loop_delay_seconds` measures the same. prom-client cannot
- * switch the sampler off, so its interval is set to one hour.
+ * Collects the library's default metrics, except the statistics of the event loop's lag and utilization. Their samplers
+ * would wake the process 100 times a second, and `jangada_event_loop_delay_seconds` also shows a busy loop. The library
+ * cannot switch the samplers off, so their interval is set to one hour.
  *
  * The gauges `nodejs_active_…_total` are left out too. Prometheus reserves the suffix `_total` for counters, and each
  * of these gauges is the sum of another metric.
  */
 function collectProcessMetrics(prometheus: typeof Prometheus, registry: Prometheus.Registry): void {
-  prometheus.collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: 3_600_000 })
+  const samplerMs = 3_600_000
+  prometheus.collectDefaultMetrics({
+    register: registry,
+    eventLoopMonitoringPrecision: samplerMs,
+    eventLoopUtilizationTimeout: samplerMs,
+  })
   for (const { name } of registry.getMetricsAsArray()) {
-    if (/^nodejs_(eventloop_lag_|active_\w+_total$)/.test(name)) registry.removeSingleMetric(name)
+    if (/^nodejs_(eventloop_(lag|utilization)_|active_\w+_total$)/.test(name))
+      registry.removeSingleMetric(name)
   }
 }
 

@@ -10,8 +10,9 @@ import {
   createSecureContext,
   getCACertificates,
   type SecureContext,
-  type TLSSocket,
+  TLSSocket,
 } from 'node:tls'
+import { assert } from '../base/assert.ts'
 import type { SyslogServer } from '../base/logs/syslog.ts'
 import type { Syslog, SyslogConnection } from '../ports/network/syslog.ts'
 import { unacknowledgedBytes } from './sockets/unacknowledged.ts'
@@ -106,7 +107,10 @@ async function openStream(
   socket.setTimeout(timeoutMs).setKeepAlive(true, timeoutMs).resume()
   await once(socket, protocol === 'tls' ? 'secureConnect' : 'connect')
   socket.setTimeout(0)
-  if (fingerprint !== undefined) requireFingerprint(socket as TLSSocket, fingerprint)
+  if (fingerprint !== undefined) {
+    assert(socket instanceof TLSSocket, 'only a TLS server has a fingerprint')
+    requireFingerprint(socket, fingerprint)
+  }
   await sleep(refusalMs, undefined, { signal })
   requireOpen(socket, 'the server has closed the new connection; it may have too many')
   return socket

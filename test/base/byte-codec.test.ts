@@ -2,7 +2,7 @@ import { deepStrictEqual } from 'node:assert'
 import t from 'tap'
 import { ByteReader, MalformedBytesError, readWhole } from '../../src/base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../src/base/encoding/byte-writer.ts'
-import fc, { anyCodePoint } from '../support/fast-check.ts'
+import { anyCodePoint, fc } from '../support/fast-check.ts'
 
 t.test('values are read back as they were written', async () => {
   const field = fc.record({
@@ -11,7 +11,7 @@ t.test('values are read back as they were written', async () => {
     text: fc.string({ unit: anyCodePoint, maxLength: 200 }).filter((text) => text.isWellFormed()),
     bytes: fc.uint8Array({ maxLength: 300 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(field), (fields) => {
       const writer = new ByteWriter(1)
       for (const { number, word, text, bytes } of fields) {

@@ -11,7 +11,7 @@ import { covers, keyOf, selectionOf } from '../../src/node/api/etcd/v3/keys.ts'
 import { methods } from '../../src/node/api/etcd/v3/methods.ts'
 import { localClient } from '../node/api/etcd/listening-node.ts'
 import { makeNode } from '../node/api/fixture.ts'
-import fc from '../support/fast-check.ts'
+import { fc } from '../support/fast-check.ts'
 
 const knownKeys = [
   '',
@@ -119,7 +119,7 @@ t.test('requests succeed or are refused, and never touch system keys', async (t)
     const response = await etcd.http({ ...sent, client: localClient, signal: disconnectingSoon() })
     return typeof response.body === 'string' ? response.body : (await drain(response.body)).join('')
   }
-  const property = fc.asyncProperty(validCall, damage, async ([method, request], changes) => {
+  const property = fc.property(validCall, damage, async ([method, request], changes) => {
     const json = utf8(JSON.stringify(request))
     const descriptor = method.request.descriptor()
     const binary = binaryCodec.encode(
@@ -154,7 +154,7 @@ t.test('a range selects the same keys as a comparison of bytes', async (t) => {
     const isWithin = compareBytes(candidate, from) >= 0 && isBeforeEnd
     return covers(selectionOf({ key: from, rangeEnd }), keyOf(candidate)) === isWithin
   })
-  fc.assert(property, { numRuns: 5000 })
+  await fc.assert(property, { numRuns: 5000 })
   t.pass()
 })
 
@@ -171,7 +171,7 @@ t.test('gRPC frames may be split anywhere, and invalid bytes are refused', async
       reader.bufferedBytes === 0 && read.map(toLatin1).join('|') === sent.map(toLatin1).join('|')
     )
   })
-  fc.assert(isReadBack)
+  await fc.assert(isReadBack)
   const staysBounded = fc.property(fc.array(fc.uint8Array({ max: 1 })), (chunks) => {
     const reader = new GrpcFrameReader(16)
     try {
@@ -181,6 +181,6 @@ t.test('gRPC frames may be split anywhere, and invalid bytes are refused', async
       return error instanceof GrpcError
     }
   })
-  fc.assert(staysBounded)
+  await fc.assert(staysBounded)
   t.pass()
 })

@@ -6,7 +6,7 @@ import { ok } from 'node:assert'
 import t from 'tap'
 import { errorCodes } from '../../src/base/errors.ts'
 import { machine, ids, makeNode, type Node } from '../node/api/fixture.ts'
-import fc, { anyCodePoint } from '../support/fast-check.ts'
+import { anyCodePoint, fc } from '../support/fast-check.ts'
 
 const key = fc.oneof(
   fc.constantFrom(
@@ -134,7 +134,7 @@ t.test('every request succeeds or is refused with an error code', async (t) => {
   const before = await systemKeys(node)
   const codeCounts = new Map<string, number>()
   await fc.assert(
-    fc.asyncProperty(request, async ({ method, path, query, body: requestBody }) => {
+    fc.property(request, async ({ method, path, query, body: requestBody }) => {
       const parameters = Object.entries(query).filter((entry): entry is [string, string] => {
         return entry[1] !== undefined
       })

@@ -9,7 +9,7 @@ import { parseTimeSpan } from '../../src/core/units/syntax/time-span.ts'
 import { parseContainerUnit } from '../../src/core/units/container-unit.ts'
 import { splitWords } from '../../src/core/units/syntax/words.ts'
 import { expandContainer } from '../core/units/helpers.ts'
-import fc, { anyCodePoint } from '../support/fast-check.ts'
+import { anyCodePoint, fc } from '../support/fast-check.ts'
 
 /** Enough runs to reach every branch. */
 const fuzzOptions = { numRuns: 1500 }
@@ -51,7 +51,7 @@ const file = fc
 const unitName = fc.constantFrom('web.service', 'web@.service', 'web@1.service')
 
 t.test('any text is either a valid unit or has a list of problems', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(unitName, fc.oneof(anyText, file), (name, text) => {
       const result = parseContainerUnit(name, text)
       if (JSON.stringify(parseContainerUnit(name, text)) !== JSON.stringify(result)) return false
@@ -75,7 +75,7 @@ t.test('any text is either a valid unit or has a list of problems', async () => 
 
 t.test('a new unit that is accepted and needs no files can start on a machine', async (t) => {
   let accepted = 0
-  fc.assert(
+  await fc.assert(
     fc.property(runLine, (run) => {
       const result = parseContainerUnit('web.service', `[Service]\n${run}`, { isNew: true })
       if (!result.ok) return true
@@ -91,7 +91,7 @@ t.test('quoted words are parsed correctly', async () => {
   const textWithoutZeros = fc
     .string({ unit: 'grapheme', maxLength: 20 })
     .filter((text) => !text.includes('\0'))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(textWithoutZeros), (words) => {
       const text = words.map((word) => `"${word.replace(/[\\"]/g, '\\$&')}"`).join(' ')
       const split = splitWords(text)
@@ -102,7 +102,7 @@ t.test('quoted words are parsed correctly', async () => {
 })
 
 t.test('the other parsers accept any text without an exception', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(anyText, (text) => {
       parseEnvironmentFile(text)
       parseKeyValueFile(text, () => undefined)

@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { SeededRandom } from '../support/random.ts'
-import fc from '../support/fast-check.ts'
+import { fc } from '../support/fast-check.ts'
 import { randomLinearizableHistory, withStaleRead, isLinearizableByBruteForce } from './examples.ts'
 import { checkHistory } from './linearizable.ts'
 import { formatOperation, type Operation, parseHistory, formatHistory } from './operation.ts'
@@ -154,17 +154,16 @@ const anyOperation = fc
     ])
   })
 
-t.test('random short histories get the same verdict from both checkers', (t) => {
+t.test('random short histories get the same verdict from both checkers', async (t) => {
   let broken = 0
   const property = fc.property(fc.array(anyOperation, { maxLength: 7 }), (operations) => {
     const isLinearizable = isLinearizableByBruteForce(operations)
     if (!isLinearizable) broken += 1
     return (checkHistory(operations).kind === 'linearizable') === isLinearizable
   })
-  const { failed, counterexample, numRuns } = fc.check(property, { numRuns: 4000 })
-  t.equal(failed, false, JSON.stringify(counterexample))
+  const numRuns = 4000
+  await fc.assert(property, { numRuns })
   t.ok(broken > numRuns / 20 && broken < numRuns, 'both linearizable and broken histories occurred')
-  t.end()
 })
 
 t.test('long histories are linearizable until one read is changed', (t) => {

@@ -53,7 +53,9 @@ function reserveDefaultRack(t: Test): void {
   if (existsSync(defaultStateDir(defaultRackName))) {
     throw new Error('this computer has a rack. Remove it first: dist/jangada-rack down')
   }
-  t.teardown(async () => void (await rackDown(deps, {})))
+  t.teardown(async () => {
+    await rackDown(deps, {})
+  })
 }
 
 async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> {

@@ -116,7 +116,7 @@ t.test(
         const store = { member: { id } } as unknown as Parameters<
           NonNullable<Invariant['member']>
         >[1]
-        invariant.member?.({ name } as SimulatedMachine, store)
+        invariant.member?.({ name } as unknown as SimulatedMachine, store)
       }
     }
     t.doesNotThrow(

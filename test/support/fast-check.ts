@@ -1,13 +1,13 @@
 /** fast-check with a fixed seed, so that a property test has the same result in every run. */
 // oxlint-disable-next-line no-restricted-imports
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 const defaultSeed = 1
 const text = process.env['JANGADA_TEST_SEED'] || String(defaultSeed)
 if (!/^-?\d+$/.test(text)) throw new Error(`JANGADA_TEST_SEED must be an integer, not "${text}"`)
 fc.configureGlobal({ seed: Number(text) })
 
-export default fc
+export { fc }
 
 const firstSurrogate = 0xd800
 const surrogateCount = 0x800

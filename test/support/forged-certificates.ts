@@ -57,7 +57,7 @@ export function forgeCertificate(
       publicKey.export({ type: 'spki', format: 'der' }),
       ...extensions,
     ),
-    key: String(privateKey.export({ type: 'pkcs8', format: 'pem' })),
+    key: privateKey.export({ type: 'pkcs8', format: 'pem' }),
   }
 }
 

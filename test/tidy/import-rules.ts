@@ -72,7 +72,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       'acme-client',
       'nodemailer',
       'pino',
-      'prom-client',
+      '@prometheus-io/client',
       '@peculiar/x509',
       'asn1js',
       'tar-stream',

@@ -178,7 +178,7 @@ export class FencerClient implements Fencer {
     let cause = fencerDownError('it has exited')
     // This socket does not keep the process running.
     socket.unref()
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
         for (const line of lines.push(bytes)) {
           const response = readResponse(line)

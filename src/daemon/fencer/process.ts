@@ -74,7 +74,7 @@ class FencerProcess {
   #handleConnection(socket: net.Socket): void {
     const lines = new LineReader()
     socket.on('error', () => undefined)
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
         for (const line of lines.push(bytes)) socket.write(this.#respond(line))
       } catch {

@@ -230,7 +230,10 @@ async function requireLastSuccess({ store, task, clusterId }: Work, found: Inspe
 
 /** The repository proves only that it has what it was given. This applies the tests of a restore. */
 async function checkPart(work: Work, file: string, chunks: Bytes): Promise<void> {
-  if (file === recordsFile) return void (await parseRecords(chunks))
+  if (file === recordsFile) {
+    await parseRecords(chunks)
+    return
+  }
   if (file.endsWith('.blob')) {
     // The backup has checked the digest.
     for await (const _ of chunks);

@@ -41,8 +41,9 @@ export function backupController(
   /** The last time at which a task was running, and the last at which its machine answered or was chosen. */
   let busyMs = -Infinity
   let answeredMs = clock.monotonicMs()
-  const commit = async ({ compare, then }: Omit<Decision<unknown>, 'value'>) =>
-    void (await store.transact({ compare, then, otherwise: [], term: leaderTerm.term }))
+  const commit = async ({ compare, then }: Omit<Decision<unknown>, 'value'>) => {
+    await store.transact({ compare, then, otherwise: [], term: leaderTerm.term })
+  }
 
   async function supervise(stored: Stored<BackupTask>): Promise<void> {
     const { machine, isPinned } = stored.value

@@ -150,8 +150,9 @@ function templateTarget(
       ...(loaded.length > 0 && loaded.length < existing.length ? [keepLastLoadedBound] : []),
       ...(hasFailed ? [{ max: counted.length, reason: 'an update has paused at a failure' }] : []),
     ],
-    requireMayScale: async (permissions) =>
-      void (await decideCreation(permissions, instanceName(name, 1))),
+    requireMayScale: async (permissions) => {
+      await decideCreation(permissions, instanceName(name, 1))
+    },
     async decideCount(permissions, count) {
       const removed = counted.slice(count).map((each) => each.name)
       const taken = new Set(existing.map((each) => each.name))

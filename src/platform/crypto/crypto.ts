@@ -93,7 +93,7 @@ const generateKeyPairAsync = promisify(generateKeyPair)
 function toKeyPair(privateKey: KeyObject): KeyPair {
   const publicKey = createPublicKey(privateKey)
   return {
-    privateKeyPem: privateKey.export({ type: 'pkcs8', format: 'pem' }) as string,
+    privateKeyPem: privateKey.export({ type: 'pkcs8', format: 'pem' }),
     publicKeySpki: new Uint8Array(publicKey.export({ type: 'spki', format: 'der' })),
     keyHash: hashPublicKey(publicKey),
   }
@@ -141,7 +141,9 @@ async function toCryptoKeys(key: KeyPair): Promise<webcrypto.CryptoKeyPair> {
   const { subtle } = webcrypto
   return {
     privateKey: await subtle.importKey('pkcs8', der, ecdsa, false, ['sign']),
-    publicKey: await subtle.importKey('spki', key.publicKeySpki, ecdsa, true, ['verify']),
+    publicKey: await subtle.importKey('spki', Buffer.from(key.publicKeySpki), ecdsa, true, [
+      'verify',
+    ]),
   }
 }
 
@@ -230,7 +232,9 @@ async function issueCertificate(
   }))
   const { subtle } = webcrypto
   const { privateKey } = await toCryptoKeys(ca.key)
-  const publicKey = await subtle.importKey('spki', claims.publicKeySpki, ecdsa, true, ['verify'])
+  const publicKey = await subtle.importKey('spki', Buffer.from(claims.publicKeySpki), ecdsa, true, [
+    'verify',
+  ])
   const issuer = new x509.X509Certificate(ca.certificatePem)
   const certificate = await x509.X509CertificateGenerator.create({
     subject: [...subjectOf(claims.machineId, claims.clusterId), { OU: [claims.roleCeiling] }],

@@ -54,6 +54,6 @@ export const readServerCertificate: Crypto['readServerCertificate'] = (chainPem,
     notBeforeMs,
     notAfterMs,
     certificatePem,
-    keyPem: key.export({ type: 'pkcs8', format: 'pem' }) as string,
+    keyPem: key.export({ type: 'pkcs8', format: 'pem' }),
   }
 }

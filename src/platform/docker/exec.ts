@@ -146,8 +146,9 @@ function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessReques
       }),
     end: () => void stream.end(),
     // Ignore errors, because the process may have just exited and its terminal is then gone.
-    resize: async ({ rows, columns }) =>
-      void (await requests.resize({ h: rows, w: columns }).catch(() => undefined)),
+    resize: async ({ rows, columns }) => {
+      await requests.resize({ h: rows, w: columns }).catch(() => undefined)
+    },
     exitCode: () => requests.exitCode(),
   }
 }

@@ -41,7 +41,9 @@ export const resticRepository =
       runRestic({ ...directories, access, signal }, args, input)
     const run = (...args: readonly string[]): Promise<string> => text(stream(args))
     return {
-      create: async () => void (await run('init')),
+      create: async () => {
+        await run('init')
+      },
       list: (onUnreadable) => listSnapshots(run, access, onUnreadable),
       write: async (file, { host, tags }, content) => {
         const args = [
@@ -71,8 +73,12 @@ export const resticRepository =
         for (let at = 0; at < ids.length; at += forgottenMax)
           await run('forget', ...ids.slice(at, at + forgottenMax))
       },
-      prune: async () => void (await run('prune')),
-      check: async () => void (await run('check', '--no-lock')),
+      prune: async () => {
+        await run('prune')
+      },
+      check: async () => {
+        await run('check', '--no-lock')
+      },
     }
   }
 

@@ -28,7 +28,7 @@ export function systemState(): Promise<string | undefined> {
     socket.once('connect', () => socket.write(begin))
     socket.once('error', () => end())
     socket.once('close', () => end())
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       const read = reader.push(bytes)
       if (read.kind === 'accepted') socket.write(request)
       else if (read.kind === 'reply') end(read.text)

@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { chmodSync } from 'node:fs'
 import { lstat, rm } from 'node:fs/promises'
 import { createServer as createHttpServer, type Server } from 'node:http'
-import { createServer as createHttpsServer, type Server as HttpsServer } from 'node:https'
+import { createServer as createHttpsServer, Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -175,9 +175,9 @@ export async function openListener(
     port,
     requestCount: () => requestCount,
     replaceIdentity: (files) => {
-      assert(address.kind === 'tls', 'only the TLS listener has an identity')
+      assert(server instanceof HttpsServer, 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)
-      identity.applyTo(server as HttpsServer)
+      identity.applyTo(server)
     },
     close: () => close(server, app, sockets),
   }

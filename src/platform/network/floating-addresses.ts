@@ -72,7 +72,9 @@ export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => (
     ])
   },
   // The conntrack entries stay, because replies still pass through this machine until their client sends again.
-  release: async (address) => void (await run('ip', `route flush ${address}/32 ${ourRoutes}`)),
+  release: async (address) => {
+    await run('ip', `route flush ${address}/32 ${ourRoutes}`)
+  },
   announce: async (address) => {
     const link = linkTo(address)
     if (link !== undefined) await arp.announce(loadSocketCalls(codeDirectory), link, address)

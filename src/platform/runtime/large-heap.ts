@@ -9,16 +9,10 @@ let isLarge = false
 let bulkTimer: NodeJS.Timeout | undefined
 
 /**
- * V8 rereads these flags on each use.
- * - `--no-separate-gc-phases`: V8 also collects the young generation while it marks the old one. Otherwise the
- *   young generation grows for seconds, and V8 copies all survivors in one pause.
- * - `--external-memory-accounted-in-global-limit`, the default from V8 14.8 on: otherwise each new array buffer
- *   may have to wait for a step of marking, and a transaction creates hundreds of them.
+ * V8 rereads this flag on each use, and makes it the default in 14.8. Without it, each new array buffer may have to
+ * wait for a step of marking, and a transaction creates hundreds of them.
  */
-export const daemonV8Flags = [
-  '--no-separate-gc-phases',
-  '--external-memory-accounted-in-global-limit',
-]
+export const daemonV8Flags = ['--external-memory-accounted-in-global-limit']
 
 /**
  * Call this when the daemon starts, before V8 begins its first marking. The flags are set at run time, because
@@ -29,15 +23,11 @@ export function setDaemonV8Flags(): void {
 }
 
 /**
- * V8 rereads these flags on each use, so they can be set at run time. A small heap keeps V8's defaults, which
- * use less memory.
- * - `--heap-growing-percent=100`: V8 collects garbage when the heap has doubled. Without this flag, V8 lowers the GC
- *   threshold while the process is mostly idle. If a large heap is then far above the threshold, V8 marks it in
- *   one pause.
- * - `--no-memory-reducer-favors-memory`: V8 keeps freed memory for later. Otherwise it returns this memory to the
- *   kernel when the process becomes idle, also in one pause: 160 ms for 500 MB.
+ * V8 collects garbage when the heap has doubled. Without this flag, V8 lowers the GC threshold while the process is
+ * mostly idle. If a large heap is then far above the threshold, V8 marks it in one pause. V8 rereads the flag on each
+ * use, so it can be set at run time. A small heap keeps V8's defaults, which use less memory.
  */
-export const largeHeapV8Flags = ['--heap-growing-percent=100', '--no-memory-reducer-favors-memory']
+export const largeHeapV8Flags = ['--heap-growing-percent=100']
 
 /** Changes V8's settings as soon as the heap of this process is large. */
 export function tuneGcWhenHeapIsLarge(): void {

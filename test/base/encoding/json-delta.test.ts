@@ -1,6 +1,6 @@
 import t from 'tap'
 import { deltaOf, type JsonDelta, withDelta } from '../../../src/base/encoding/json-delta.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const viaJson = <T>(value: T): T => JSON.parse(JSON.stringify(value))
 
@@ -21,7 +21,7 @@ t.test('a delta turns the old value into the new one, even after a JSON round tr
       JSON.stringify(result).length === JSON.stringify(after).length
     )
   })
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 3000 }))
+  await t.resolves(fc.assert(property, { numRuns: 3000 }))
 })
 
 t.test(

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { keyOfText, textOfKey } from '../../../src/base/encoding/key-text.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const cases = [
   ['app/db', 'app/db'],
@@ -28,7 +28,7 @@ t.test('the text of a key selects that key', async (t) => {
     fc.string({ unit: part }),
     (key) => keyOfText(textOfKey(key)) === key,
   )
-  fc.assert(selectsKey, { numRuns: 3000 })
+  await fc.assert(selectsKey, { numRuns: 3000 })
   t.pass()
 })
 

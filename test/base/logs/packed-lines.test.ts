@@ -1,6 +1,6 @@
 import t from 'tap'
 import { packLines, unpackLines } from '../../../src/base/logs/packed-lines.ts'
-import fc, { anyCodePoint } from '../../support/fast-check.ts'
+import { anyCodePoint, fc } from '../../support/fast-check.ts'
 
 const line = fc
   .record({
@@ -20,5 +20,5 @@ t.test('packed lines come back unchanged, even if their times go backwards', asy
     const sent = JSON.stringify(packLines(lines))
     return JSON.stringify(unpackLines(JSON.parse(sent))) === JSON.stringify(lines)
   })
-  t.doesNotThrow(() => fc.assert(property))
+  await t.resolves(fc.assert(property))
 })

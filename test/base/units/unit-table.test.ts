@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import t from 'tap'
 import { UnitTable } from '../../../src/base/units/unit-table.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 interface Row {
   readonly unit: string
@@ -28,6 +28,6 @@ t.test('after each change, a query gives the same result as a scan of all rows',
       assert.equal(table.lowest(valueOf), all.toSorted((a, b) => a.value - b.value)[0])
     }
   })
-  fc.assert(property, { numRuns: 20 })
+  await fc.assert(property, { numRuns: 20 })
   t.pass()
 })

@@ -89,7 +89,9 @@ async function startJangada(rack: Rack, security: Security): Promise<RunningStor
       await killAll(rack, nodeService)
       await start()
     },
-    stop: async () => void (await stopAll(rack, nodeService)),
+    stop: async () => {
+      await stopAll(rack, nodeService)
+    },
   }
 }
 
@@ -135,7 +137,9 @@ async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> 
       await killAll(rack, etcdService)
       await start()
     },
-    stop: async () => void (await stopAll(rack, etcdService)),
+    stop: async () => {
+      await stopAll(rack, etcdService)
+    },
   }
 }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import t from 'tap'
 import { chooseCertificates, covers } from '../../../src/core/certificates/coverage.ts'
 import type { CertificateRecord } from '../../../src/core/records/schemas/certificate.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const upload = (names: string[], notAfterMs: number): CertificateRecord => ({
   v: 1,
@@ -48,5 +48,5 @@ t.test("both of Traefik's rules can only take the chosen certificate", async (t)
       assert.deepEqual(sorted.slice(-1), chosen)
     }
   })
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 2000 }))
+  await t.resolves(fc.assert(property, { numRuns: 2000 }))
 })

@@ -1,5 +1,5 @@
 import t from 'tap'
-import fc, { anyCodePoint } from '../../support/fast-check.ts'
+import { anyCodePoint, fc } from '../../support/fast-check.ts'
 import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('a service becomes a unit file that does not depend on the number of replicas', (t) => {
@@ -57,7 +57,7 @@ const anyText = fc
   })
   .filter((text) => !text.includes('\0') && !/[\uE000-\uE002]/.test(text))
 
-t.test('any text reaches the container unchanged', (t) => {
+t.test('any text reaches the container unchanged', async (t) => {
   const keys =
     'environment: {A: "$TEXT"}, labels: {a: "$TEXT"}, command: ["$TEXT", b, "$TEXT"], healthcheck: {test: "$TEXT"}'
   const isPassedUnchanged = (text: string): boolean => {
@@ -68,10 +68,7 @@ t.test('any text reaches the container unchanged', (t) => {
     return JSON.stringify([Env, Labels?.['a'], Cmd, Healthcheck?.Test]) === JSON.stringify(expected)
   }
   const examples = specialTexts.map((text): [string] => [text])
-  t.doesNotThrow(() =>
-    fc.assert(fc.property(anyText, isPassedUnchanged), { numRuns: 120, examples }),
-  )
-  t.end()
+  await t.resolves(fc.assert(fc.property(anyText, isPassedUnchanged), { numRuns: 120, examples }))
 })
 
 t.test('a value that a unit file cannot hold is refused, and not shown in the error', (t) => {

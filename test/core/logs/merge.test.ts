@@ -1,6 +1,6 @@
 import t from 'tap'
 import { mergeByTime } from '../../../src/core/logs/merge.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const timeOf = ({ time }: { readonly time: number }): number => time
 const sequences = fc
@@ -8,7 +8,7 @@ const sequences = fc
   .map((all) => all.map((times, sequence) => times.map((time, at) => ({ time, sequence, at }))))
 
 t.test('sequences that are in order are merged like a stable sort', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(sequences, (all) => {
       const sorted = all.map((items) => items.toSorted((a, b) => a.time - b.time))
       const expected = sorted.flat().toSorted((a, b) => a.time - b.time)
@@ -19,7 +19,7 @@ t.test('sequences that are in order are merged like a stable sort', async (t) =>
 })
 
 t.test('each sequence keeps its order, whatever its times are', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(sequences, (all) => {
       const merged = [...mergeByTime(all, timeOf)]
       const bySequence = merged.toSorted((a, b) => a.sequence - b.sequence)

@@ -2,7 +2,7 @@ import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { findRow, rowBytesOf, RowsBuilder } from '../../../src/core/metrics/frame.ts'
 import { type TableName, tables } from '../../../src/core/metrics/series.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 function stored(table: TableName, value: number | null): number | null | undefined {
   const builder = new RowsBuilder(table, 'sum')
@@ -14,7 +14,7 @@ t.test(
   'usage is stored with an error below 0.05 %, from a ten-thousandth of a core to 256 TiB',
   async (t) => {
     const values = fc.double({ min: 1e-4, max: 2 ** 48, noNaN: true })
-    t.doesNotThrow(() =>
+    await t.resolves(
       fc.assert(
         fc.property(values, (value) => Math.abs(stored('units', value)! / value - 1) < 5e-4),
       ),

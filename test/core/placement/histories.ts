@@ -16,7 +16,7 @@ import type {
 import { afterPlan, checkPlan } from '../../../src/core/placement/verify.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { Scheduler } from '../../../src/core/placement/scheduler.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { gib, id, machine, unit } from './fixture.ts'
 
 const names = [1, 2, 3, 4].flatMap((n) => [

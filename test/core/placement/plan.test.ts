@@ -5,7 +5,7 @@ import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Snapshot } from '../../../src/core/placement/types.ts'
 import { afterPlan, checkPlacements, checkPlan } from '../../../src/core/placement/verify.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit } from './fixture.ts'
 
 const names = ['a', 'b', 'c', 'd', 'e', 'f'].map((name) => `${name}.service`)
@@ -100,8 +100,8 @@ t.test('a unit that should not run or does not exist is taken off its machine', 
 
 t.test(
   'in any cluster, each prefix of a plan satisfies the rules, and a second plan is empty',
-  (t) => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(snapshotArbitrary, ({ machines, rules, wanted, placed, needs }) => {
         const units = names.map((name, at) => {
           const own = rules[at] as PlacementRules
@@ -142,6 +142,5 @@ t.test(
       }),
       { numRuns: 3000 },
     )
-    t.end()
   },
 )

@@ -15,7 +15,7 @@ import { SchedulerState } from '../../../src/core/placement/scheduler-state.ts'
 import type { MachineState } from '../../../src/core/placement/scheduler-view.ts'
 import { bestMachineFor, requestedMachines } from '../../../src/core/placement/search.ts'
 import type { SchedulerUnit } from '../../../src/core/placement/types.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { gib, id, unit as makeUnit } from './fixture.ts'
 import { machineArbitrary, unitArbitrary } from './histories.ts'
 
@@ -173,7 +173,7 @@ function compareWithScan(unit: SchedulerUnit, { cluster, obstacleCache }: Planni
 
 t.test('the indexes give the same answers as a scan of all machines', async (t) => {
   const cases = { fits: 0, refused: 0, lacksCapacity: 0 }
-  fc.assert(
+  await fc.assert(
     fc.property(clusters, ({ size, models, rounds: changes }) => {
       const cluster = new SchedulerState()
       const state = { cluster, obstacleCache: new ObstacleCache(cluster), unplaced: new Map() }

@@ -148,7 +148,7 @@ t.test('a leader cut off from its quorum steps down', async (t) => {
 t.test('leadership is handed over within one round trip', async (t) => {
   const cluster = new Cluster(new SeededRandom(4), 3)
   const leader = cluster.elect()
-  const to = cluster.ids.find((each) => each !== leader.id) as never
+  const to = cluster.ids.find((each) => each !== leader.id)!
   leader.step({ kind: 'transfer', to })
   const [dropped] = cluster.propose(leader, 'too late')
   cluster.settle()

@@ -14,7 +14,7 @@ import type { Command, Compare, KeyValue, Operation } from '../../../src/core/st
 import { admittedRecord } from '../../../src/core/trust/admission.ts'
 import { mayRead, mayWatch, mayWrite } from '../../../src/core/records/worker-access.ts'
 import { LocalStore } from '../../support/local-store.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import * as volumeRecords from '../volumes/fixture.ts'
 
 const worker = machineId('a'.repeat(32))
@@ -418,10 +418,10 @@ function protectedState(localStore: LocalStore): unknown {
   })
 }
 
-t.test('no allowed write changes other records or the worker’s protected fields', (t) => {
+t.test('no allowed write changes other records or the worker’s protected fields', async (t) => {
   let allowed = 0
   const localStore = cluster()
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(anyOperation(localStore), { minLength: 1, maxLength: 3 }),
       fc.boolean(),
@@ -442,7 +442,6 @@ t.test('no allowed write changes other records or the worker’s protected field
     { numRuns: 3000 },
   )
   t.ok(allowed > 50, `${allowed} writes were allowed`)
-  t.end()
 })
 
 t.test(

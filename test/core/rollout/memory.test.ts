@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import t from 'tap'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { commands, isPossible, opening } from './random-commands.ts'
 import { World } from './world.ts'
 
@@ -19,7 +19,7 @@ t.test('a step that visits only some units decides like one that visits all', as
       assert.deepEqual(decisionsOf(world), decisionsOf(full))
     }
   })
-  fc.assert(property, { numRuns: 12, endOnFailure: true })
+  await fc.assert(property, { numRuns: 12, endOnFailure: true })
   t.pass()
 })
 

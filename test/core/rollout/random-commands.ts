@@ -1,5 +1,5 @@
 /** Random stories for `world.ts`. */
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import type { World } from './world.ts'
 
 export const files = [

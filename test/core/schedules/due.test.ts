@@ -2,7 +2,7 @@ import { equal } from 'node:assert'
 import t from 'tap'
 import type { ScheduleSettings } from '../../../src/core/records/schemas/schedule.ts'
 import { type Calendar, findDue, type Progress } from '../../../src/core/schedules/due.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const hourMs = 3_600_000
 const year = 365 * 24
@@ -93,5 +93,5 @@ t.test('no scheduled run starts twice while the clock jumps within a day', async
     const { runs } = simulateSchedule(missed, clock)
     equal(new Set(runs).size, runs.length)
   })
-  fc.assert(property, { numRuns: 1000 })
+  await fc.assert(property, { numRuns: 1000 })
 })

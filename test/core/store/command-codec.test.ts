@@ -9,7 +9,7 @@ import {
 import { Store } from '../../../src/core/store/store.ts'
 import { type Command, maxValueBytes } from '../../../src/core/store/types.ts'
 import { index } from '../../../src/base/ids.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 t.test('the codec has these kinds of commands and no others', async (t) => {
   t.same(commandKinds, { transaction: 1, leaseGrant: 2, leaseRevoke: 3, compact: 4 })
@@ -90,7 +90,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
 )
 
 t.test('every command is decoded as it was encoded', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(command, (original) => {
       const decoded = decodeCommand(encodeCommand(original))
       t.same(decoded, { kind: 'command', command: original })
@@ -102,7 +102,7 @@ t.test('every command is decoded as it was encoded', async (t) => {
 t.test('corrupted bytes are rejected, or give a command that the store survives', async (t) => {
   const store = new Store()
   let accepted = 0
-  fc.assert(
+  await fc.assert(
     fc.property(
       command,
       fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 }),
@@ -123,7 +123,7 @@ t.test('corrupted bytes are rejected, or give a command that the store survives'
 })
 
 t.test('random bytes never crash the decoder', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (randomBytes) => {
       decodeCommand(randomBytes)
       decodeCommand(Uint8Array.of(1, 1, ...randomBytes))

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { LeaseDeadlines } from '../../../src/core/store/lease-deadlines.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 t.test('a lease expires unless it is kept alive', async (t) => {
   const deadlines = new LeaseDeadlines()
@@ -34,7 +34,7 @@ t.test('lease deadlines match those of a plain table', async () => {
     action: fc.constantFrom('grant', 'keep', 'forget', 'ask'),
     ms: fc.nat(50),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const deadlines = new LeaseDeadlines()
       const table = new Map<string, number>()

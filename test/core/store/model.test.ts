@@ -9,7 +9,7 @@ import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { SnapshotRestore } from '../../../src/core/store/snapshot-restore.ts'
 import type { Command, Operation } from '../../../src/core/store/types.ts'
 import type { HistoryLimits } from '../../../src/core/store/versions.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import {
   compact,
   deletion,
@@ -121,7 +121,7 @@ const show = (state: Map<string, ModelItem>): string[] =>
     .toSorted((a, b) => (a.split('=')[0]! < b.split('=')[0]! ? -1 : 1))
 
 t.test('the store equals the plain model at every revision that can be read', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyCommand, { maxLength: 60, size: 'max' }), (commands) => {
       const testStore = new TestStore()
       const model = new Model()
@@ -163,7 +163,7 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
     chunkBytes: fc.integer({ min: 1, max: 200 }),
     pieceBytes: fc.integer({ min: 1, max: 100 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(setup, ({ before, during, chunkBytes, pieceBytes }) => {
       const testStore = new TestStore(limits)
       for (const command of before) testStore.apply(command)
@@ -189,7 +189,7 @@ t.test('a snapshot is point-in-time, even if commands are applied while it is re
 
 t.test('a restored store continues exactly like the store that it came from', async () => {
   const limits: HistoryLimits = { maxRevisions: 12, maxBytes: 3000 }
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(anyCommand, { maxLength: 40, size: 'max' }),
       fc.array(anyCommand, { maxLength: 40, size: 'max' }),
@@ -218,7 +218,7 @@ t.test('a restored store continues exactly like the store that it came from', as
 t.test('a corrupted snapshot is either rejected or restores a readable store', async (t) => {
   let faults = 0
   const change = fc.tuple(fc.nat(), fc.integer({ min: 1, max: 255 }))
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(anyCommand, { minLength: 5, maxLength: 30, size: 'max' }),
       fc.array(change, { minLength: 1, maxLength: 3 }),

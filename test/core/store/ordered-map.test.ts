@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SeededRandom } from '../../support/random.ts'
 import { OrderedMap } from '../../../src/core/store/ordered-map.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const entriesOf = <V>(map: OrderedMap<V>, from = '', end?: string): [string, V][] => {
   const found: [string, V][] = []
@@ -15,7 +15,7 @@ const sorted = <V>(model: Map<string, V>): [string, V][] =>
 t.test('an ordered map behaves like a Map, in key order', async () => {
   const key = fc.string({ minLength: 0, maxLength: 3, unit: fc.constantFrom('a', 'b', 'é', '𝒳') })
   const step = fc.record({ key, remove: fc.boolean(), value: fc.nat() })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: 'max' }), key, key, (steps, from, end) => {
       const map = new OrderedMap<number>()
       const model = new Map<string, number>()

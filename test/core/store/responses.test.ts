@@ -15,7 +15,7 @@ import type {
   RangeRequest,
   Transaction,
 } from '../../../src/core/store/types.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { compact, grant, TestStore, revoke } from './fixture.ts'
 import { PlainModel } from './plain-model.ts'
 
@@ -137,7 +137,7 @@ function encodeAndDecode(original: Command): Command {
 t.test('the store gives the same responses as the plain model', async (t) => {
   const outcomes = new Map<string, number>()
   const count = (what: string): void => void outcomes.set(what, (outcomes.get(what) ?? 0) + 1)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 90, size: 'max' }), (steps) => {
       const testStore = new TestStore({ maxRevisions, maxBytes: 100_000_000 })
       const model = new PlainModel(maxRevisions)

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compareCosts, costOf } from '../../../src/core/voters/member-states.ts'
 import { majorityOf, standbysMax, type VotersView } from '../../../src/core/voters/view.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 import { machine, settle, viewOf } from './fixture.ts'
 
 const anyMachine = fc.record({
@@ -57,8 +57,8 @@ const machineOf = (view: VotersView, id: VotersView['self']) => {
 
 t.test(
   'every step keeps a live majority, and the steps lead to the desired number of voters',
-  (t) => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(anyView, (from) => {
         const settled = settle(from, (before, step, after) => {
           if (step.kind !== 'change') return
@@ -88,12 +88,11 @@ t.test(
       }),
       { numRuns: 1000 },
     )
-    t.end()
   },
 )
 
-t.test('if all machines are ready, replacing one voter cannot improve the result', (t) => {
-  fc.assert(
+t.test('if all machines are ready, replacing one voter cannot improve the result', async () => {
+  await fc.assert(
     fc.property(anyView, (from) => {
       const alive = from.machines.map((each) => ({
         ...each,
@@ -127,5 +126,4 @@ t.test('if all machines are ready, replacing one voter cannot improve the result
     }),
     { numRuns: 500 },
   )
-  t.end()
 })

@@ -27,10 +27,7 @@ exec sleep infinity`
   const command = [...killWithParent, 'unshare', '--net', 'sh', '-c', script]
   const namespaceProcess = start(command, ['ignore', 'pipe', 'inherit'])
   const ended = once(namespaceProcess, 'exit')
-  const firstOutput = await Promise.race([
-    once(namespaceProcess.stdout as NodeJS.ReadableStream, 'data'),
-    ended,
-  ])
+  const firstOutput = await Promise.race([once(namespaceProcess.stdout!, 'data'), ended])
   if (!String(firstOutput[0]).startsWith('ready')) throw new Error('the LAN could not be created')
   const commandPrefix = [...killWithParent, 'nsenter', `--net=/proc/${namespaceProcess.pid}/ns/net`]
   return {

@@ -196,7 +196,7 @@ async function eavesdrop(seconds?: number) {
   const file = path.join(directory, 'capture')
   const options = ['-i', n1.name, '-Z', 'root', '--immediate-mode', '-U', '-w', file]
   const tcpdump = start([...lan.commandPrefix, 'tcpdump', ...options], ['ignore', 'ignore', 'pipe'])
-  await once(tcpdump.stderr as NodeJS.ReadableStream, 'data')
+  await once(tcpdump.stderr!, 'data')
   const hasArrived = (await getFromContainer('secret', seconds)) === `${marker}\n`
   // Send a ping as an end marker. Once tcpdump has written it, the capture has all earlier packets.
   await until(

@@ -7,7 +7,7 @@ const digest = 'a'.repeat(64)
 
 function resolve(image: string): ReturnType<typeof resolveContainer> {
   const spec = specOf(unitFile(image), 'a.service')
-  const host = { hostname: () => 'blob' } as never
+  const host = { hostname: () => 'blob', readTextFile: async () => null }
   return resolveContainer({ host, machineId: ids.n1, address: () => '10.77.0.1' }, spec)
 }
 

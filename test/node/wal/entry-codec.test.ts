@@ -3,7 +3,7 @@ import t from 'tap'
 import { index, memberId, term } from '../../../src/base/ids.ts'
 import type { Entry } from '../../../src/core/raft/types.ts'
 import { decodeEntries, encodeEntries } from '../../../src/node/wal/entry-codec.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const head = { index: fc.maxSafeNat().map(index), term: fc.maxSafeNat().map(term) }
 const step = fc.record({
@@ -30,7 +30,7 @@ const entry: fc.Arbitrary<Entry> = fc.oneof(
 )
 
 t.test('entries are decoded as they were encoded', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { maxLength: 20 }), (entries) => {
       t.same(decodeEntries(encodeEntries(entries)), entries)
     }),
@@ -38,7 +38,7 @@ t.test('entries are decoded as they were encoded', async (t) => {
 })
 
 t.test('malformed entries from a peer are refused without a crash', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { maxLength: 5 }), fc.nat(), fc.nat(255), (entries, at, byte) => {
       const bytes = encodeEntries(entries).slice()
       strictEqual(decodeEntries(bytes.subarray(0, -1)), undefined)
@@ -47,7 +47,7 @@ t.test('malformed entries from a peer are refused without a crash', async () => 
     }),
     { numRuns: 2000 },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (randomBytes) => {
       decodeEntries(randomBytes)
     }),

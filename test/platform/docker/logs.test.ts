@@ -3,7 +3,7 @@ import t from 'tap'
 import { lineLengthMax, type OutputLine } from '../../../src/base/logs/output-lines.ts'
 import { LogDecoder } from '../../../src/platform/docker/logs.ts'
 import { linesOfEntry } from '../../../src/platform/host-units/journal.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const stamp = (nanoseconds: number): string =>
   `2026-05-01T12:00:00.${String(nanoseconds).padStart(9, '0')}Z `
@@ -74,7 +74,7 @@ t.test('the output of a terminal is decoded, wherever the chunks end', async (t)
 
 t.test('any bytes are decoded without an error or an endless loop', async (t) => {
   const piece = fc.oneof(fc.constantFrom(stamp(1), '\n', '\0\0\0\0', '\u0001\0\0\0'), fc.string())
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.boolean(),
       fc.array(piece),

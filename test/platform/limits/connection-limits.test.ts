@@ -4,7 +4,7 @@ import {
   type LimitedConnection,
   LimitedConnections,
 } from '../../../src/platform/limits/connection-limits.ts'
-import fc from '../../support/fast-check.ts'
+import { fc } from '../../support/fast-check.ts'
 
 const limits: ConnectionLimits = {
   total: 12,
@@ -107,13 +107,13 @@ t.test('a client that pipelines many requests without reading a response is disc
   t.end()
 })
 
-t.test('no sequence of events exceeds a limit', (t) => {
+t.test('no sequence of events exceeds a limit', async () => {
   const event = fc.record({
     kind: fc.constantFrom('add', 'add', 'add', 'begin', 'end', 'authenticate', 'remove'),
     address: fc.constantFrom('a', 'b', 'c', 'd'),
     at: fc.nat(20),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 200 }), (events) => {
       const { connections, add } = setUp()
       const open = new Map<TestConnection, { requests: number; isAuthenticated: boolean }>()
@@ -152,5 +152,4 @@ t.test('no sequence of events exceeds a limit', (t) => {
       return true
     }),
   )
-  t.end()
 })

@@ -166,7 +166,7 @@ export class SimulatedTime {
  * Resolves after all promises that can settle have settled. Nothing in the simulation waits for real I/O, so one
  * turn of the event loop is enough.
  */
-export const settlePromises = (): Promise<void> => new Promise(setImmediate)
+export const settlePromises = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 /**
  * Runs all pending promise callbacks, including any that are queued meanwhile, and reports unhandled rejections. Node

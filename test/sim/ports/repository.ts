@@ -84,8 +84,12 @@ export class SimulatedRepositories {
           if (this.locks.size > 0) throw new JangadaError('JGD_BACKUP_TARGET', `${url} is locked`)
           repository.snapshots = repository.snapshots.filter(({ id }) => !ids.includes(id))
         },
-        prune: async () => void (await open('prune')),
-        check: async () => void (await open('check')),
+        prune: async () => {
+          await open('prune')
+        },
+        check: async () => {
+          await open('check')
+        },
       }
     }
   }

@@ -489,8 +489,9 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   node.store.put({ kind: 'delete', key: states.key(ids.n2, 'b.service') })
 
   node.store.put(placement('a.service', ids.n2))
-  const undrain = async (): Promise<void> =>
-    void (await node.ask('POST', '/v1/machines/n2/undrain'))
+  const undrain = async (): Promise<void> => {
+    await node.ask('POST', '/v1/machines/n2/undrain')
+  }
   t.match(await jangada('machine drain n2', { sleep: undrain }), {
     code: 1,
     err: /the drain of n2 was cancelled/,

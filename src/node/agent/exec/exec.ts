@@ -200,8 +200,10 @@ export class ExecSessions {
     { command, terminal, variables, user, directory }: ExecCommand,
     signal: AbortSignal,
   ): Promise<void> {
-    if (command === undefined)
-      return void (await this.#attachments.attach(target, terminal, signal))
+    if (command === undefined) {
+      await this.#attachments.attach(target, terminal, signal)
+      return
+    }
     const options = { command, variables, user, directory }
     await this.#context.containers.execDetached(
       await this.#runningContainerId(target, signal),

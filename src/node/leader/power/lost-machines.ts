@@ -45,7 +45,10 @@ export class LostMachineChecks {
     if (bmc?.isVerified !== true) return void this.#lost.backOff(id, context.clock.monotonicMs())
     const state = await askBmc(bmc, 'status').catch((error: unknown) => this.#fail(stored, error))
     if (state === undefined) return
-    if (!state.isOn) return void (await this.#records.writeSeenOff(stored))
+    if (!state.isOn) {
+      await this.#records.writeSeenOff(stored)
+      return
+    }
     const store = timeSlicedReader(context)
     const facts = await new PowerFactsReader(store).readWithVolumes(stored.value)
     const afterMs = cycleAfterMs(facts, await readPlannedReboot(store), settings)

@@ -1,5 +1,5 @@
 /**
- * Prints the request counters in Prometheus' text format. prom-client takes no buckets that are counted already, and with
+ * Prints the request counters in Prometheus' text format. Its client library takes no buckets that are counted already, and with
  * 1,000 host names it would block the event loop for longer than an election timeout.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'

@@ -38,10 +38,9 @@ export const doctor = defineCommand({
     const response = await openNode(args)
       .runChecks()
       .catch((error: unknown) => {
-        const isRefused =
-          isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_USAGE')
-        if (!isLocal || !isJangadaError(error) || isRefused || environment.signal.aborted)
-          throw error
+        if (!isLocal || !isJangadaError(error) || environment.signal.aborted) throw error
+        const isRefused = error.code === 'JGD_FORBIDDEN' || error.code === 'JGD_USAGE'
+        if (isRefused) throw error
         return checkAlone(args, error)
       })
     printResult(args, response, [...findingLines(response.findings), summaryOf(response)])

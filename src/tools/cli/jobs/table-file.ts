@@ -163,15 +163,6 @@ async function* jsonObjects(
   }
 }
 
-/** TypeScript has no types for these parts of ES2026. */
-const exactJson = JSON as unknown as {
-  parse(
-    text: string,
-    revive: (key: string, value: unknown, at: { source: string }) => unknown,
-  ): object
-  rawJSON(text: string): unknown
-}
-
 /**
  * A value that is not a string is converted to JSON text. A number is copied digit for digit, because it may be a
  * 64-bit id that a JavaScript number would round.
@@ -179,8 +170,8 @@ const exactJson = JSON as unknown as {
 function parseObject(text: string, refuse: (reason: string) => JangadaError): JsonLine['object'] {
   if (!text.trimStart().startsWith('{')) throw refuse('the line is not a JSON object')
   try {
-    const object = exactJson.parse(text, (_key, value, { source }) =>
-      typeof value === 'number' ? exactJson.rawJSON(source) : value,
+    const object = JSON.parse(text, (_key, value, { source }) =>
+      typeof value === 'number' ? JSON.rawJSON(source!) : value,
     )
     return new Map(
       Object.entries(object).map(([key, value]) => [

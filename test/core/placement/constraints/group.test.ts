@@ -21,7 +21,7 @@ import {
   placementReasons,
 } from '../fixture.ts'
 import { compareSchedulers, histories, machineArbitrary, unitArbitrary } from '../histories.ts'
-import fc from '../../../support/fast-check.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
   unit(`${name}.service`, { group: 'shop', ...rules }, true, needs)
@@ -410,7 +410,7 @@ const unitInGroups: fc.Arbitrary<SchedulerUnit> = fc
 
 t.test('with groups, a long-running scheduler makes the same plans as a fresh one', async (t) => {
   let decisions = 0
-  fc.assert(
+  await fc.assert(
     fc.property(histories(unitInGroups), (history) => {
       decisions += compareSchedulers(history).decisions
     }),
@@ -424,7 +424,7 @@ t.test('planning converges after any change, with each group on at most one mach
     machines: fc.uniqueArray(machineArbitrary, { selector: (each) => each.id, minLength: 2 }),
     units: fc.uniqueArray(unitInGroups, { selector: (each) => each.name, minLength: 4 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(cluster, cluster, (before, changed) => {
       const { placements } = settle({ ...before, placements: [] })
       const { machines, units } = changed

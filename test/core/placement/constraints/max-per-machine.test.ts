@@ -5,7 +5,7 @@ import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
 import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 import { unitArbitrary, compareSchedulers, histories } from '../histories.ts'
-import fc from '../../../support/fast-check.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const web = (n: number, maxPerMachine?: number) => unit(`web@${n}.service`, { maxPerMachine })
 const placementsOn = (n: number, units: readonly SchedulerUnit[]) =>
@@ -149,13 +149,12 @@ t.test('an instance may replace another one on a full machine', (t) => {
   t.end()
 })
 
-t.test('plans respect the limit after any sequence of cluster changes', (t) => {
+t.test('plans respect the limit after any sequence of cluster changes', async () => {
   const limited = fc
     .tuple(unitArbitrary, fc.constantFrom(undefined, 1, 2))
     .map(([each, maxPerMachine]) => ({ ...each, rules: { ...each.rules, maxPerMachine } }))
-  fc.assert(
+  await fc.assert(
     fc.property(histories(limited), (history) => void compareSchedulers(history)),
     { numRuns: 100 },
   )
-  t.end()
 })

@@ -38,7 +38,9 @@ async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]>
     },
     host: {
       memory: async () => undefined,
-      detectFileSystemFailure: async () => void (await request('disk')),
+      detectFileSystemFailure: async () => {
+        await request('disk')
+      },
       pressure: async () => undefined,
       kernelResources: async () => [],
       hasEngineFirewallRules: async () => true,

@@ -27,7 +27,7 @@ import { systemClock } from '../../../../src/platform/clock.ts'
 import { SimulatedAccessLogFiles } from '../../../sim/ports/access-log-files.ts'
 import { entry } from '../../../support/access-log.ts'
 import { fixedLogs } from '../../../support/fixed-logs.ts'
-import fc from '../../../support/fast-check.ts'
+import { fc } from '../../../support/fast-check.ts'
 import { ids, type Node, placement as putPlacement } from '../fixture.ts'
 import {
   type Client,
@@ -268,7 +268,7 @@ t.test('nothing that the token for a project deploys reaches its neighbours', as
     return harms
   }
 
-  const property = fc.asyncProperty(services(['OWN', 'key', theirSecret]), async (all) => {
+  const property = fc.property(services(['OWN', 'key', theirSecret]), async (all) => {
     assert.deepEqual(await harmsOf(all), [])
     const after = new Set(theirRecords(node))
     assert.deepEqual(
@@ -276,7 +276,7 @@ t.test('nothing that the token for a project deploys reaches its neighbours', as
       [],
     )
   })
-  await fc.assert(property, { numRuns: 500, includeErrorInReport: true })
+  await fc.assert(property, { numRuns: 500 })
   t.ok(before.length > 15, 'the neighbours have records')
   t.ok(outcomes.accepted > 30 && outcomes.refused > 30, JSON.stringify(outcomes))
 })
@@ -318,7 +318,7 @@ t.test('a token reads only its own requests, however host names change hands', a
     owner: oneOf('shop', 'shop', 'shop-admin', 'shop_eu', 'shop.service', 'blog.service'),
     host: oneOf('a.test', 'b.a.test', '*.a.test'),
   })
-  const property = fc.asyncProperty(fc.array(claim, { minLength: 6 }), async (claims) => {
+  const property = fc.property(fc.array(claim, { minLength: 6 }), async (claims) => {
     files.clear()
     await files.begin(1)
     for (const [at, { owner, host }] of claims.entries()) {
@@ -353,7 +353,7 @@ t.test('a token reads only its own requests, however host names change hands', a
       }
     }
   })
-  await fc.assert(property, { numRuns: 30, includeErrorInReport: true })
+  await fc.assert(property, { numRuns: 30 })
   for (const [word, status] of Object.entries({
     'https://free.test': 403,
     'https://*': 403,

@@ -40,7 +40,7 @@ t.test(
     const planWrites = new PlanWrites(
       { clock, entropy } as unknown as ControllerContext,
       { machines: { get: () => undefined } } as unknown as SchedulerRecords,
-      {} as Fences,
+      {} as unknown as Fences,
       () => updater,
     )
     const place: Decision = { kind: 'place', unit, machine: to }
@@ -100,7 +100,7 @@ t.test(
       new PlanWrites(
         { clock } as unknown as ControllerContext,
         records as unknown as SchedulerRecords,
-        {} as Fences,
+        {} as unknown as Fences,
         () => ({
           placementsOnOtherMachines: () => [],
           stuckPlacementsOnOtherMachines: () => [],

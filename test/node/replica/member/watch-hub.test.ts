@@ -11,7 +11,7 @@ import { Store } from '../../../../src/core/store/store.ts'
 import type { Command, EventBatch } from '../../../../src/core/store/types.ts'
 import { maxBytesQueued, WatchHub } from '../../../../src/node/replica/member/watch-hub.ts'
 import { compact, deletion, put, transaction } from '../../../core/store/fixture.ts'
-import fc from '../../../support/fast-check.ts'
+import { fc } from '../../../support/fast-check.ts'
 
 const limits = { maxRevisions: 20, maxBytes: 4 * 1_048_576 }
 
@@ -169,7 +169,7 @@ t.test('each reader gets every change once and in order, or a compaction error',
   let compactions = 0
   let completeReaders = 0
   await fc.assert(
-    fc.asyncProperty(fc.array(anyStep, { maxLength: 120, size: 'max' }), async (steps) => {
+    fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), async (steps) => {
       const fixture = new HubFixture()
       const readers: Reader[] = []
       for (const step of steps) {

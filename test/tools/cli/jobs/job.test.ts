@@ -32,7 +32,12 @@ const asFile = (content: string | Uint8Array): Partial<CliEnvironment> => ({
 /** Each time the command sleeps, the next of `steps` runs and the clock advances by three seconds. */
 function stepsOnSleep(...steps: readonly (() => unknown)[]): Partial<CliEnvironment> {
   let pauses = 0
-  return { sleep: async () => void (await steps[pauses++]?.()), monotonicMs: () => 3000 * pauses }
+  return {
+    sleep: async () => {
+      await steps[pauses++]?.()
+    },
+    monotonicMs: () => 3000 * pauses,
+  }
 }
 
 t.test('the options become the settings of the job', async (t) => {

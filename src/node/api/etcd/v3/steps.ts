@@ -166,7 +166,10 @@ async function readAgain(
   const { reads, readRevision, sink } = steps[position] as Step
   const read = (readAt: Revision, ranges: readonly Selection[], into: RowSink): Promise<unknown> =>
     scan(call.node, ranges, { revision: readAt, consistency: 'linearizable' }, into)
-  if (readRevision !== undefined) return void (await read(readRevision, reads, sink))
+  if (readRevision !== undefined) {
+    await read(readRevision, reads, sink)
+    return
+  }
   const written = steps.slice(0, position).flatMap(({ writes }) => writes)
   // A key that an earlier step wrote still exists only if that write was a put. A put always writes a single key, so
   // ranges can be skipped.
