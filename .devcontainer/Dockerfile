@@ -1,11 +1,11 @@
 # The Debian in which `npm start` runs on other systems, and the development container. The context is scripts/lib.
 # Debian 12, because the systemd of Debian 13 does not boot on a kernel with cgroup v1.
-FROM debian:12
+FROM node:26-bookworm-slim
 LABEL jangada.container=true
 
 ARG DEBIAN_FRONTEND=noninteractive
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io git nodejs npm
+ && apt-get install --yes --no-install-recommends -o Dpkg::Options::=--force-unsafe-io git
 
 # The packages of `npm start`. In the development container, `npm test` installs the others.
 COPY packages.mjs /opt/

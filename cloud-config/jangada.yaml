@@ -11,6 +11,7 @@ packages:
   - docker.io
   - conntrack
   - iproute2
+  - libatomic1
   - nftables
   - wireguard-tools
 write_files:

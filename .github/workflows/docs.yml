@@ -20,6 +20,9 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       - run: npm run build:docs
       - uses: actions/upload-pages-artifact@v5
         with:

@@ -1,5 +1,5 @@
 # Chromium from Debian's packages, the driver, and the chat. See docs/how-to/load-testing.md.
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 RUN apt-get update \
   && apt-get install -y --no-install-recommends chromium-headless-shell fonts-dejavu-core \
   && rm -rf /var/lib/apt/lists/*

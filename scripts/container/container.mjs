@@ -1,6 +1,6 @@
 /**
  * Runs the project's commands in one privileged Debian container, on a computer that cannot run them itself. The
- * container exists while it has a rack or runs a command. Like all of this folder, the file runs on Node 18 without npm
+ * container exists while it has a rack or runs a command. Like all of this folder, the file runs without npm
  * packages, and assumes nothing of Linux.
  */
 import { spawn, spawnSync } from 'node:child_process'

@@ -5,5 +5,7 @@ import { removeEverything } from './container.mjs'
 await runMain(() => {
   removeEverything()
   say("Removed the demo's container, its volumes and its image.")
-  say('Docker keeps what other builds may share: the image debian:12, and its build cache.')
+  say(
+    'Docker keeps what other builds may share: the image node:26-bookworm-slim, and its build cache.',
+  )
 })

@@ -5,7 +5,7 @@
 import { chmodSync, copyFileSync, existsSync, mkdirSync } from 'node:fs'
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { UserError, filesUnder, hashOf, inRoot, nameFor, pinnedNode } from './project.mjs'
+import { UserError, filesUnder, hashOf, inRoot, nameFor } from './project.mjs'
 import { root, say, seconds } from './project.mjs'
 import { rootPages } from '../docs-site/root-pages.mjs'
 import { bundle, bundleNameOf, separatePackages } from './bundle.mjs'
@@ -22,9 +22,6 @@ import { onlyQuickCommands } from './without-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
-
-/** The marker in Node's executable that tells Node that it contains a program. */
-const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 
 /**
  * The V8 flags of the binary:
@@ -94,7 +91,7 @@ async function buildIfStale(architecture) {
     mkdirSync(each, { recursive: true })
   await makeEntry(directory)
   const assets = { ...allAssets(target), ...(await makeBundles(directory, target)) }
-  await embedInNode(await makeBlob(assets, directory, target), output, target)
+  await embedInNode(assets, directory, output, target)
   writeFileSync(inputsHashFile, inputsHash)
   const megabytes = (statSync(output).size / 1e6).toFixed(0)
   say(`build: dist/${name}, ${megabytes} MB (${seconds(startMs)})`)
@@ -131,15 +128,13 @@ function allAssets(target) {
 /** Writes the script that the binary runs first. */
 async function makeEntry(buildDirectory) {
   const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
-  // Only the pinned Node is sure to read TypeScript.
-  const list = `require('./src/tools/cli/quick-commands.ts').quickCommands.keys().toArray().join()`
-  const quickCommands = await runOrThrow(pinnedNode, ['--no-warnings', '-p', list], { cwd: root })
+  const { quickCommands } = await import('../../src/tools/cli/quick-commands.ts')
   const features = readFileSync(inRoot('src/core/records/features.ts'), 'utf8')
   const [, featureLevel] = /binaryFeatureLevel = (\d+)/.exec(features)
   const entry = readFileSync(inRoot('scripts/lib/entry.cjs'), 'utf8')
     .replaceAll('JANGADA_VERSION', JSON.stringify(version).slice(1, -1))
     .replace('FEATURE_LEVEL', featureLevel)
-    .replace('QUICK_COMMANDS', quickCommands.trim())
+    .replace('QUICK_COMMANDS', quickCommands.keys().toArray().join())
   writeFileSync(path.join(buildDirectory, 'entry.cjs'), entry)
 }
 
@@ -183,24 +178,6 @@ function codeCachesOf(name) {
   return [[`${name}.cache`, { flags: [...daemonV8Flags, ...polyfill], warmUp: ['load'] }]]
 }
 
-/** Resolves with the path of the file that contains the program and its assets. */
-async function makeBlob(assets, buildDirectory, target) {
-  const config = {
-    main: 'entry.cjs',
-    output: 'jangada.blob',
-    disableExperimentalSEAWarning: true,
-    useCodeCache: true,
-    // Node searches all arguments before "--" for --env-file, even those of the program. It would exit if that file is
-    // missing, and otherwise apply its NODE_OPTIONS.
-    execArgv: [...v8Flags, '--'],
-    assets,
-  }
-  writeFileSync(path.join(buildDirectory, 'sea.json'), JSON.stringify(config, undefined, 2))
-  const args = ['--experimental-sea-config', 'sea.json']
-  await runForCodeCache(args, config.output, buildDirectory, target)
-  return path.join(buildDirectory, config.output)
-}
-
 /**
  * Writes V8's code cache of `script` to the file `cache`. Both are names in `directory`. The cache is valid for
  * `v8Flags` plus `flags`. `warmUp` is a command line that the script runs first.
@@ -237,26 +214,36 @@ async function runForCodeCache(args, file, directory, { runNode }) {
 /**
  * Builds the new binary under another name and then renames it, because the existing binary may be running.
  *
- * The file is copied once after postject has written it. postject writes it in one piece, and some kernels
+ * The file is copied once after Node has written it. Node writes it in one piece, and some kernels
  * cache such a file in pages of up to 2 MB and charge a whole page to every process that touches one byte of it. A copy
  * is cached in small pages, as are the copies that the machines of a cluster run.
  */
-async function embedInNode(blob, output, { node, strip }) {
-  const draft = `${output}.draft`
+async function embedInNode(assets, buildDirectory, output, target) {
+  const config = {
+    main: 'entry.cjs',
+    executable: 'node',
+    output: 'jangada',
+    disableExperimentalSEAWarning: true,
+    useCodeCache: true,
+    // Node searches all arguments before "--" for --env-file, even those of the program. It would exit if that file is
+    // missing, and otherwise apply its NODE_OPTIONS.
+    execArgv: [...v8Flags, '--'],
+    assets,
+  }
+  writeFileSync(path.join(buildDirectory, 'sea.json'), JSON.stringify(config, undefined, 2))
+  const node = path.join(buildDirectory, config.executable)
+  const draft = path.join(buildDirectory, config.output)
   const copy = `${output}.new`
-  copyFileSync(node, draft)
-  chmodSync(draft, 0o755)
-  await runOrThrow(strip, [draft])
-  trimIcuData(draft)
-  removeTypeStripper(draft)
-  const postject = inRoot('node_modules/postject/dist/cli.js')
-  const fuse = ['--sentinel-fuse', sentinelFuse]
   try {
-    await runOrThrow(pinnedNode, [postject, draft, 'NODE_SEA_BLOB', blob, ...fuse])
+    copyFileSync(target.node, node)
+    chmodSync(node, 0o755)
+    await runOrThrow(target.strip, [node])
+    trimIcuData(node)
+    removeTypeStripper(node)
+    await runForCodeCache(['--build-sea', 'sea.json'], config.output, buildDirectory, target)
     copyFileSync(draft, copy)
     renameSync(copy, output)
   } finally {
-    rmSync(draft, { force: true })
-    rmSync(copy, { force: true })
+    for (const file of [node, draft, copy]) rmSync(file, { force: true })
   }
 }

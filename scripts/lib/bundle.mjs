@@ -1,6 +1,6 @@
 /**
- * Bundles the TypeScript into the CommonJS files of the binary. Node 24 cannot start a single executable
- * from an ES module with a code cache, so the format is CommonJS.
+ * Bundles the TypeScript into the CommonJS files of the binary. They are CommonJS, because entry.cjs
+ * runs each as a script with a code cache of its own.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -82,5 +82,6 @@ export const emulationFiles = (architecture, gnu) =>
     ['update-binfmts', 'binfmt-support', 'makes the kernel start this emulator'],
     ['arch-test', 'arch-test', 'checks that it does'],
     [`/usr/${gnu}-linux-gnu/lib/libstdc++.so.6`, `libstdc++6-${architecture}-cross`, 'for Node'],
+    [`/usr/${gnu}-linux-gnu/lib/libatomic.so.1`, `libatomic1-${architecture}-cross`, 'for Node'],
     [`${gnu}-linux-gnu-strip`, `binutils-${gnu.replace('_', '-')}-linux-gnu`, 'strips the binary'],
   ].map(([file, name]) => ({ file, package: name }))

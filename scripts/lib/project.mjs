@@ -1,5 +1,6 @@
 /**
- * Paths, output and subprocesses for all scripts. This file must run on Node 18 and without any npm package.
+ * Paths, output and subprocesses for all scripts. This file must run without any npm package. An older Node must get as
+ * far as `runMain`, so no script imports TypeScript at its top.
  */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -76,6 +77,17 @@ function stopWhenOutputFails() {
   })
 }
 
+/** The major version in `engines` of package.json. */
+const nodeMajorMin = 26
+
+function checkNodeVersion() {
+  if (Number.parseInt(process.versions.node, 10) >= nodeMajorMin) return
+  throw new UserError(
+    `This command needs Node ${nodeMajorMin} or newer; ${process.execPath} is ${process.versions.node}.\n` +
+      `Install it, for example with "nvm install ${nodeMajorMin}". Under sudo, keep your PATH: sudo env "PATH=$PATH" npm …`,
+  )
+}
+
 /**
  * Runs `main`. An error that the user can fix is printed as one message. Any other error is our bug and is printed with
  * its stack.
@@ -83,6 +95,7 @@ function stopWhenOutputFails() {
 export async function runMain(main) {
   stopWhenOutputFails()
   try {
+    checkNodeVersion()
     process.exitCode = (await main()) ?? 0
   } catch (error) {
     process.stderr.write(`${describeError(error)}\n`)
@@ -169,7 +182,7 @@ function forEachLine(stream, onLine) {
 
 /**
  * All files below `directory`, which may be absent. Each directory is sorted, because the order of a file
- * system differs between machines. (The option `recursive` does not exist in Node 18.0.)
+ * system differs between machines.
  */
 export function filesUnder(directory) {
   if (!existsSync(directory)) return []

@@ -1,6 +1,6 @@
 /**
- * Builds the npm package of the client: the command line without the node, as one JavaScript file for any Node 24. It has
- * no native code, no dependencies and no install scripts. This script needs a Node that runs TypeScript.
+ * Builds the npm package of the client: the command line without the node, as one JavaScript file for any Node 26. It has
+ * no native code, no dependencies and no install scripts.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -27,7 +27,7 @@ const manifest = {
   description: 'The command line of Jangada, a cluster manager for containers',
   license,
   bin: { jangada: program },
-  engines: { node: '>=24' },
+  engines: { node: '>=26' },
   // The paths of Compose projects, and the checks of file names from containers, assume POSIX. WSL counts as Linux.
   os: ['!win32'],
 }

@@ -25,13 +25,15 @@ const startCount = 21
 const timeoutMs = 600_000
 t.setTimeout(timeoutMs)
 
-/** Returns a Debian root file system, built with debootstrap's minbase variant. */
+/** Returns a Debian root file system: debootstrap's minbase variant, and the one library that Node needs besides. */
 function bareDebian(): string {
   const directory = path.join(cache, 'minbase')
   if (existsSync(directory)) return directory
   mkdirSync(cache, { recursive: true })
   const draft = mkdtempSync(path.join(cache, 'minbase-'))
-  execFileSync('debootstrap', ['--variant=minbase', 'bookworm', draft], { stdio: 'ignore' })
+  execFileSync('debootstrap', ['--variant=minbase', '--include=libatomic1', 'bookworm', draft], {
+    stdio: 'ignore',
+  })
   renameSync(draft, directory)
   return directory
 }

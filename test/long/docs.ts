@@ -170,7 +170,7 @@ async function jobs(t: Test): Promise<void> {
 }
 
 async function loadTest(t: Test): Promise<void> {
-  await prepareStandIns(['node:24-bookworm-slim'], (what) => t.comment(what))
+  await prepareStandIns(['node:26-bookworm-slim'], (what) => t.comment(what))
   const rack = await startRack(t, { hosts: 1, cluster: {} })
   await buildExampleImage(rack, 'load-test:1')
   await runStories(t, longStories.loadTest, rack)

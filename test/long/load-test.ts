@@ -64,7 +64,7 @@ async function runExample(people: number): Promise<void> {
   const before = await takeSnapshot()
   await show('build the binary', () => buildBinary(logFile))
   await step('download Chromium', () =>
-    prepareStandIns(['node:24-bookworm-slim'], (what) =>
+    prepareStandIns(['node:26-bookworm-slim'], (what) =>
       steps.showActivity(`download Chromium: ${what}`),
     ),
   )

@@ -18,6 +18,7 @@ const standIn = (name: string, version: string, ...fields: string[]): string =>
 
 /** The versions are those of Ubuntu 24.04. */
 const base = [
+  standIn('libatomic1', '14.2.0-4ubuntu2~24.04'),
   standIn('libc6', '2.39-0ubuntu8'),
   standIn('libgcc-s1', '14.2.0-4ubuntu2~24.04'),
   standIn('libstdc++6', '14.2.0-4ubuntu2~24.04'),

@@ -34,11 +34,10 @@ interface Machine {
    * JavaScript that makes the process believe that it runs on another system or as another user.
    */
   readonly pretend: string
-  readonly npm?: string
 }
 
 /** Runs the script like npm does, and checks that it installs and builds nothing. */
-function runScript(t: Test, name: 'build:deb' | 'build', { pretend, npm = '9.2.0' }: Machine) {
+function runScript(t: Test, name: 'build:deb' | 'build', { pretend }: Machine) {
   const preload = `data:text/javascript,${encodeURIComponent(pretend)}`
   const script = path.join(clone, 'scripts', name === 'build' ? 'build.mjs' : 'build-anywhere.mjs')
   const { status, stdout, stderr } = spawnSync(process.execPath, ['--import', preload, script], {
@@ -48,11 +47,10 @@ function runScript(t: Test, name: 'build:deb' | 'build', { pretend, npm = '9.2.0
       // With an engine, `npm run build:deb` would run in a container.
       DOCKER_HOST: `unix://${clone}/no-engine.sock`,
       npm_lifecycle_event: name,
-      npm_config_user_agent: `npm/${npm} node/v18.20.4 linux x64 workspaces/false`,
     },
   })
   t.same(filesOfClone(), untouched, 'nothing is changed')
-  return { status, stdout, stderr, script }
+  return { status, stdout, stderr }
 }
 
 const notRoot = 'process.getuid = () => 1000'
@@ -67,14 +65,6 @@ for (const name of ['build:deb'] as const) {
     t.ok(stderr.endsWith(`as root, for example: sudo npm run ${name}\n`), stderr)
   })
 
-  t.test(
-    `if npm drops root privileges, npm run ${name} suggests running the script with node`,
-    async (t) => {
-      const { stderr, script } = runScript(t, name, { pretend: notRoot, npm: '8.19.4' })
-      t.ok(stderr.endsWith(`for example: sudo node ${script}\n`), stderr)
-    },
-  )
-
   t.test(`npm run ${name} on a non-Linux system names the supported system`, async (t) => {
     const { status, stdout, stderr } = runScript(t, name, { pretend: onMac })
     t.same({ status, stdout }, { status: 1, stdout: '' })
@@ -82,8 +72,11 @@ for (const name of ['build:deb'] as const) {
   })
 }
 
-t.test('the build starts without the TypeScript files, which Node 18 cannot load', async (t) => {
-  t.match(runScript(t, 'build', { pretend: notRoot }).stderr, /needs root/)
+t.test('an older Node, which cannot load TypeScript, is told which version it needs', async (t) => {
+  const pretend = "Object.defineProperty(process.versions, 'node', { value: '20.19.2' })"
+  const { status, stderr } = runScript(t, 'build', { pretend })
+  t.equal(status, 1)
+  t.match(stderr, /needs Node 26 .* is 20\.19\.2/)
 })
 
 t.test('on a system other than Debian 12 and 13 the error names the missing programs', (t) => {

@@ -70,7 +70,7 @@ export class Site {
 
   async deploy(): Promise<void> {
     this.#writeShop()
-    await loadStandIns(this.rack, ['node:24-alpine'], ['n2', 'n3'])
+    await loadStandIns(this.rack, ['node:26-alpine'], ['n2', 'n3'])
     for (const host of clusterHosts) await this.#prepareHost(host)
     await this.run('jangada address add 10.77.0.50; jangada compose up')
     const target = path.join(this.rack.spec.stateDir, 'backups')

@@ -84,7 +84,7 @@ export function raisePriority(): boolean {
   return true
 }
 
-/** Sets the name that `ps`, `top`, `pgrep` and the kernel's log show. Node 24 sets `MainThread`. */
+/** Sets the name that `ps`, `top`, `pgrep` and the kernel's log show. Node sets `node-MainThread`. */
 export function nameProcess(name: string): void {
   try {
     writeFileSync('/proc/self/comm', name)

@@ -32,7 +32,8 @@ export const rootPackages = [
   'docker.io',
   // Host units call the `docker` command.
   'docker-cli',
-  // The `jangada` binary contains Node, which needs the C++ library.
+  // The `jangada` binary contains Node, which needs these libraries.
+  'libatomic1',
   'libstdc++6',
   // The initramfs uses `zstd` to unpack the `jangada` binary.
   'zstd',

@@ -19,6 +19,7 @@ import { runCommand } from '../../../src/platform/commands.ts'
 import { machineSources, sourceLines } from '../../../src/tools/image/apt-sources.ts'
 import { installDebian } from '../../../src/tools/image/mmdebstrap.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
+import { addNodeAndNpm } from '../stand-ins/base-images.ts'
 
 const repository = path.join(import.meta.dirname, '../../..')
 const options = { timeoutMs: 3_600_000 }
@@ -28,9 +29,9 @@ export const home = '/home/user'
 /** A space and a comma, which scripts and Docker's `--mount` must quote. */
 export const clone = `${home}/my work, 2/jangada`
 
-/** Resolves with a tar of what the image debian:12 has: the variant minbase. It is kept for the next run. */
+/** Resolves with a tar of what `node:26-bookworm-slim` has: Debian's minbase, Node and npm. It is kept for the next run. */
 export async function buildBaseImage(): Promise<string> {
-  const tar = path.join(repository, '.cache/debian-12.tar')
+  const tar = path.join(repository, `.cache/debian-12-node-${process.version}.tar`)
   if (existsSync(tar)) return tar
   const directory = await mkdtemp(`${tar}.`)
   const root = path.join(directory, 'root')
@@ -40,9 +41,14 @@ export async function buildBaseImage(): Promise<string> {
   // A mirror may need settings of its own.
   const dump = ['dump', 'Acquire::Check-Valid-Until', 'Acquire::Check-Date']
   const settings = (await runCommand('apt-config', dump, options)).split('\n').filter(Boolean)
-  const args = ['--variant=minbase', ...settings.map((setting) => `--aptopt=${setting}`)]
+  const args = [
+    '--variant=minbase',
+    '--include=libatomic1',
+    ...settings.map((setting) => `--aptopt=${setting}`),
+  ]
   const onStage = (): void => undefined
   await installDebian({ codename, root, sourcesList, args, clock: systemClock(), onStage })
+  await addNodeAndNpm(root)
   await runCommand('tar', ['--create', `--file=${root}.tar`, `--directory=${root}`, '.'], options)
   await rename(`${root}.tar`, tar)
   await rm(directory, { recursive: true })
@@ -107,7 +113,7 @@ export async function addDockerUser(rack: Rack, host: string, baseImage: string)
   // For a privileged container, Docker 20.10 demands every capability, even one that this computer's root lacks.
   const engine = await debianPrograms(['docker.io'], 'trixie')
   await asRoot('install "$1"/usr/sbin/* /usr/sbin; systemctl restart docker', engine)
-  await asRoot('docker import "$1" debian:12', baseImage)
+  await asRoot('docker import "$1" node:26-bookworm-slim', baseImage)
   await asRoot('git clone --quiet --depth=1 "file://$1" "$2"', repository, clone)
   const proxy = `http://${gatewayAddress}:${proxyPort}`
   const env = [`HOME=${home}`, `http_proxy=${proxy}`, `https_proxy=${proxy}`, 'no_proxy=127.0.0.1']

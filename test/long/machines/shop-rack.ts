@@ -11,10 +11,10 @@ import { clusterHosts, importProxyImage, pointNames, usePebble } from './https-s
  * caller adds as a floating address.
  */
 export async function startShopRack(t: Test): Promise<Rack> {
-  await prepareStandIns(['postgres:17', 'node:24-alpine'], (what) => t.comment(what))
+  await prepareStandIns(['postgres:17', 'node:26-alpine'], (what) => t.comment(what))
   const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts } })
   await loadStandIns(rack, ['postgres:17'], clusterHosts)
-  await loadStandIns(rack, ['node:24-alpine'], ['n1'])
+  await loadStandIns(rack, ['node:26-alpine'], ['n1'])
   await importProxyImage(rack)
   await pointNames(rack, 'shop.example.com')
   await usePebble(rack)
@@ -23,10 +23,10 @@ export async function startShopRack(t: Test): Promise<Rack> {
 
 /** n1 alone is the cluster, at the floating address 10.77.0.50, without a CA. n2 can build the shop's image too. */
 export async function startSmallShopRack(t: Test): Promise<Rack> {
-  await prepareStandIns(['postgres:17', 'node:24-alpine'], (what) => t.comment(what))
+  await prepareStandIns(['postgres:17', 'node:26-alpine'], (what) => t.comment(what))
   const rack = await startRack(t, { hosts: 2, cluster: { clusterHosts: ['n1'] } })
   await loadStandIns(rack, ['postgres:17'], ['n1'])
-  await loadStandIns(rack, ['node:24-alpine'])
+  await loadStandIns(rack, ['node:26-alpine'])
   await importProxyImage(rack, ['n1'])
   await rack.sh('n1', ['jangada', 'address', 'add', '10.77.0.50'])
   return rack

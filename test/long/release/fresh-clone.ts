@@ -35,8 +35,8 @@ const testIn = (image: string, options: string): string => `
     ${image} sh -ec 'mkdir -p ~/jangada; cd ~/jangada; tar --extract --no-same-owner; npm test'`
 
 await t.test('a user with only git and Node is told which tests were left out', async (t) => {
-  const dockerfile = `FROM debian:12
-    RUN apt-get update && apt-get install --yes --no-install-recommends git nodejs npm
+  const dockerfile = `FROM node:26-bookworm-slim
+    RUN apt-get update && apt-get install --yes --no-install-recommends git
     RUN useradd --create-home contributor`
   await sh(t, `echo '${dockerfile}' | ${build} --tag=plain -`)
   const output = await sh(t, testIn('plain', '--user=contributor'))

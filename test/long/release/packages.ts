@@ -38,6 +38,8 @@ async function freshDebian(t: Test, codename: string) {
   const sourcesList = `${root}.list`
   writeFileSync(sourcesList, `${sourceLines(sources).join('\n')}\n`)
   const args = ['--variant=apt', '--dpkgopt=force-unsafe-io', '--skip=cleanup/apt/lists']
+  // The client's Node needs this library.
+  args.push('--include=libatomic1')
   const onStage = (what: string): void => t.comment(what)
   await installDebian({ codename, root, sourcesList, args, clock: systemClock(), onStage })
   for (const file of [deb, client]) copyFileSync(file, `${root}/srv/${path.basename(file)}`)
@@ -68,6 +70,7 @@ async function inFreshDebian(t: Test, codename: string): Promise<void> {
     }
   })
   await t.test('apt installs every program that a node runs, and starts nothing', async (t) => {
+    await sh('dpkg --remove libatomic1')
     await sh('apt-get install --yes --no-install-recommends ./jangada_*.deb')
     t.equal(await sh('jangada --version'), `${version()}\n`)
     // The package only recommends wireguard-tools, because the overlay network also works without encryption.

@@ -175,7 +175,7 @@ async function buildRelease(builder: Builder): Promise<string> {
     args: [
       '--variant=apt',
       '--dpkgopt=force-unsafe-io',
-      `--include=${[...(await neededPackages()), 'faketime'].join(',')}`,
+      `--include=${[...(await neededPackages()), 'faketime', 'libatomic1'].join(',')}`,
     ],
     clock,
     onStage: (what) => printProgress(builder, what),

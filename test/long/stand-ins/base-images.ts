@@ -14,7 +14,7 @@ import { writeBusyboxRoot } from '../../../rack/lifecycle/images.ts'
 import { findProgram } from '../../../rack/lifecycle/requirements.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../../.cache/debian')
-const npmVersion = '11.19.1'
+const npmVersion = '11.21.3'
 const npmMsMax = 300_000
 const copyMsMax = 60_000
 const clock = systemClock()

@@ -33,7 +33,7 @@ const onRequest = {
     instructions: [],
     files: async (onStage) => ['-C', await debianWithPackages('postgresql', onStage), '.'],
   },
-  'node:24-bookworm-slim': {
+  'node:26-bookworm-slim': {
     instructions: [],
     files: async (onStage) => {
       const debian = await debianWithPackages('load-test', onStage)
@@ -41,7 +41,7 @@ const onRequest = {
       return ['-C', debian, '.', '-C', node, ...nodeFiles]
     },
   },
-  'node:24-alpine': {
+  'node:26-alpine': {
     instructions: [],
     files: async () => {
       const busybox = await busyboxForNode()
@@ -116,7 +116,7 @@ export async function loadStandIns(
 
 /** The images that a guide has its reader build, from the Dockerfile in `examples/DIRECTORY`. */
 export const builtImages = {
-  'load-test:1': { directory: 'load-test', base: 'node:24-bookworm-slim' },
+  'load-test:1': { directory: 'load-test', base: 'node:26-bookworm-slim' },
   'patroni:15': { directory: 'postgresql', base: 'debian:12' },
 } as const satisfies Record<string, { directory: string; base: StandInName }>
 
