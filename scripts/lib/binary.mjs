@@ -18,6 +18,7 @@ import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
 import { downloadPackages, runOrThrow, targetOf } from './target.mjs'
 import { removeTypeStripper } from './type-stripper.mjs'
+import { removeUnwindIndex } from './unwind-index.mjs'
 import { onlyQuickCommands } from './without-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
@@ -240,6 +241,7 @@ async function embedInNode(assets, buildDirectory, output, target) {
     await runOrThrow(target.strip, [node])
     trimIcuData(node)
     removeTypeStripper(node)
+    removeUnwindIndex(node)
     await runForCodeCache(['--build-sea', 'sea.json'], config.output, buildDirectory, target)
     copyFileSync(draft, copy)
     renameSync(copy, output)

@@ -12,18 +12,20 @@ const signature = Buffer.from('\xda\x27\x14\0\0\0\0\0\x02\0CmnD\x01\0\0\0', 'lat
 const itemAlignment = 16
 
 /** The command line formats the times of schedules with the locale `sv-SE`, which follows ISO 8601. */
-const keptLanguages = ['en', 'sv']
+const keptLocales = ['en', 'en_US', 'en_US_POSIX', 'sv', 'sv_SE']
 /** Matches `de.res` and `zone/sr_Latn_BA.res`, but not shared items such as `root.res` and `res_index.res`. */
-const localeItem = /(?:^|\/)(?<language>[a-z]{2,3})(?:_[A-Z0-9_]\w*|_)?\.res$/
+const localeItem = /(?:^|\/)(?<locale>[a-z]{2,3}(?:_[A-Z0-9_]\w*|_)?)\.res$/
 /**
- * Legacy character encodings, dictionaries that split Asian text into words, and data that JavaScript has no API for:
- * StringPrep, confusable characters, transliteration and character names.
+ * Legacy character encodings, dictionaries that split Asian text into words, the names of languages and regions, and data
+ * that JavaScript has no API for: StringPrep, confusable characters and their case folding, transliteration, character
+ * names and line breaks.
  */
-const unusedItem = /\.(?:cnv|dict|spp|cfu)$|^translit\/|^unames\.icu$/
+const unusedItem =
+  /\.(?:cnv|dict|spp|cfu)$|^(?:translit|lang|region)\/|^brkitr\/line|^unames\.icu$|^nfkc_scf\.nrm$/
 
 function isKept(name) {
-  const language = localeItem.exec(name)?.groups.language
-  return !unusedItem.test(name) && (language === undefined || keptLanguages.includes(language))
+  const locale = localeItem.exec(name)?.groups.locale
+  return !unusedItem.test(name) && (locale === undefined || keptLocales.includes(locale))
 }
 
 /** Replaces the package in `file` with a smaller one, followed by zeros. Nothing else in the file moves. */
@@ -39,7 +41,7 @@ export function trimIcuData(file) {
   assume(!isKept(last.name), `that the last item, ${last.name}, is not needed`)
   const kept = items.filter(({ name }) => isKept(name))
   const names = new Set(kept.map(({ name }) => name))
-  for (const needed of ['root', 'zoneinfo64', ...keptLanguages]) {
+  for (const needed of ['root', 'zoneinfo64', ...keptLocales]) {
     assume(names.has(`${needed}.res`), `an item ${needed}.res`)
   }
   const trimmed = pack(kept)

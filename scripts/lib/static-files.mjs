@@ -26,7 +26,7 @@ export const siteDirectory = (site) => inRoot('.cache/static', site)
 
 /**
  * Replaces the files of `site`. `files` is a Map from relative paths to strings or bytes. Run this on the pinned Node,
- * because older releases have no zstd, and other versions give other bytes.
+ * because other versions give other bytes.
  */
 export function packSite(site, files) {
   const directory = siteDirectory(site)

@@ -21,9 +21,8 @@ const read = (file: string): string => readFileSync(path.join(repository, file),
 
 function patternOf(transcript: string): RegExp {
   const lines = transcript.trimEnd().split('\n')
-  const escape = (text: string): string => text.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&')
   const patterns = lines.map((line) =>
-    line === '…' ? '(?:.*\n)*?' : `${escape(line).replaceAll('…', '.*')}\n`,
+    line === '…' ? '(?:.*\n)*?' : `${RegExp.escape(line).replaceAll('…', '.*')}\n`,
   )
   return new RegExp(`^${patterns.join('')}$`)
 }

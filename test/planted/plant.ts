@@ -155,11 +155,9 @@ function startProcess(): ChildProcess {
   return fork(path.join(import.meta.dirname, 'runner.ts'), { cwd: root, env, execArgv })
 }
 
-const escapeRegExp = (text: string): string => text.replace(/[.*+?^${}()|[\]\\/]/g, '\\$&')
-
 /** Finds the result of the top-level test `name` in TAP output. */
 function resultOf(output: string, name: string): 'ok' | 'not ok' | undefined {
-  const found = new RegExp(`^(ok|not ok) \\d+ - ${escapeRegExp(name)}(?: #.*)?$`, 'm').exec(output)
+  const found = new RegExp(`^(ok|not ok) \\d+ - ${RegExp.escape(name)}(?: #.*)?$`, 'm').exec(output)
   return found?.[1] as 'ok' | 'not ok' | undefined
 }
 

@@ -77,9 +77,7 @@ export function toHex(bytes: Uint8Array, separator = ''): string {
 /** Throws `AssertionError` unless `text` is an even number of hex digits. */
 export function fromHex(text: string): Uint8Array {
   assert(/^([0-9a-fA-F]{2})*$/.test(text), 'hex digits come in pairs')
-  const bytes = new Uint8Array(text.length / 2)
-  for (let i = 0; i < bytes.length; i += 1) bytes[i] = parseInt(text.slice(2 * i, 2 * i + 2), 16)
-  return bytes
+  return Uint8Array.fromHex(text)
 }
 
 /** Negative if `a` sorts before `b`, 0 if they are equal, and positive otherwise. */
@@ -95,25 +93,13 @@ export function bytesEqual(a: Uint8Array, b: Uint8Array): boolean {
   return true
 }
 
-/** The number of arguments that a function call can safely have. */
-const argumentsMax = 8192
-
 /** Standard base64 with padding (RFC 4648, section 4). */
-export function toBase64(bytes: Uint8Array): string {
-  let binary = ''
-  for (let at = 0; at < bytes.length; at += argumentsMax) {
-    binary += String.fromCharCode(...bytes.subarray(at, at + argumentsMax))
-  }
-  return btoa(binary)
-}
+export const toBase64 = (bytes: Uint8Array): string => bytes.toBase64()
 
 /** Undefined when `text` is not base64. */
 export function fromBase64(text: string): Uint8Array | undefined {
   if (!/^[A-Za-z0-9+/]*={0,2}$/.test(text) || text.length % 4 !== 0) return undefined
-  const binary = atob(text)
-  const bytes = new Uint8Array(binary.length)
-  for (let at = 0; at < binary.length; at += 1) bytes[at] = binary.charCodeAt(at)
-  return bytes
+  return Uint8Array.fromBase64(text)
 }
 
 /**

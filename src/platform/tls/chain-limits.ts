@@ -2,7 +2,7 @@
  * Bounds the work that a peer's certificates cause in a TLS handshake, before Jangada knows who the peer is.
  *
  * Even with `rejectUnauthorized: false`, OpenSSL parses up to 100 kB of certificates and verifies up to 100 signatures,
- * on the thread that also runs Raft (Node 24.21, OpenSSL 3.5). Jangada ignores the result, because `checkPeer` decides.
+ * on the thread that also runs Raft (OpenSSL 3.5). Jangada ignores the result, because `checkPeer` decides.
  * Node has no options for these two limits, so koffi sets them in OpenSSL.
  */
 import type { SecureContext } from 'node:tls'

@@ -52,11 +52,8 @@ export class SimulatedRepositories {
           this.all.set(url, { passphrase, lastId: 0, snapshots: [] })
         },
         list: async (onUnreadable) => {
-          const all = (await open('list')).snapshots.map(({ id, host, tags }) => ({
-            id,
-            host,
-            tags,
-          }))
+          const { snapshots } = await open('list')
+          const all = snapshots.map(({ id, host, tags }) => ({ id, host, tags }))
           return this.#readableOf(all, onUnreadable)
         },
         write: async (file, about, content) => {

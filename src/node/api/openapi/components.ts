@@ -1,5 +1,5 @@
 /** Converts typebox schemas to OpenAPI 3.1 schemas, and collects the named ones. */
-import type { TSchema } from 'typebox'
+import * as Type from 'typebox'
 import { assert } from '../../../base/assert.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 
@@ -36,7 +36,7 @@ export class Components {
   }
 
   /** Returns an equivalent schema, in which each schema with a title is a reference to a component. */
-  convert(schema: TSchema): JsonSchema {
+  convert(schema: Type.TSchema): JsonSchema {
     const { title, ...rest } = schema as JsonSchema
     const converted = simplifications.reduce((each, simplify) => simplify(each), this.#inner(rest))
     if (title === undefined) return converted
@@ -91,7 +91,7 @@ const simplifications: readonly ((schema: JsonSchema) => JsonSchema)[] = [
     const [first, second] = Object.entries(patternProperties)
     if (first === undefined || second !== undefined) return schema
     const [pattern, additionalProperties] = first
-    if (pattern === '^.*$') return { ...rest, additionalProperties }
+    if (pattern === Type.StringKey) return { ...rest, additionalProperties }
     return rest['additionalProperties'] === false
       ? { ...rest, propertyNames: { type: 'string', pattern }, additionalProperties }
       : schema

@@ -837,8 +837,8 @@ export interface BuildImageRequest {
    * @pattern ^[0-9a-f]{64}$
    */
   context: string
-  args: object
-  labels: object
+  args: Record<string, string>
+  labels: Record<string, string>
   /** @maxLength 1024 */
   target: string
   /** @maxItems 64 */
@@ -962,7 +962,7 @@ export interface ChangeProfileRequest {
   /** @maxLength 64 */
   name: string
   /** The new values, by setting name. An empty string removes the setting. */
-  settings: object
+  settings: Record<string, string>
   /**
    * Stored encrypted, and never shown.
    * @minLength 1
@@ -979,7 +979,7 @@ export interface ChangeQuorumRequest {
 
 export interface ChangeSettingsRequest {
   /** The new values, by setting name. An empty string restores the default. */
-  settings: object
+  settings: Record<string, string>
 }
 
 export interface ChangeSubnetRequest {
@@ -989,7 +989,7 @@ export interface ChangeSubnetRequest {
    */
   subnet: string
   /** The new values, by setting name. An empty string restores the default. */
-  settings: object
+  settings: Record<string, string>
 }
 
 export interface ChangeUnitsRequest {
@@ -1089,7 +1089,7 @@ export interface CreateTokenRequest {
    */
   units?: readonly string[]
   /** The allowed values of each label. If set, access is limited to matching machines. */
-  machines?: object
+  machines?: Record<string, readonly string[]>
   /** If set, access is limited to this project. */
   project?: string
   /** The highest role of the machines that join with the token. */
@@ -1370,7 +1370,7 @@ export interface FleetMachine {
   /** The id of the machine: 32 hex digits. */
   id: string
   /** The labels of the machine. */
-  metadata?: object
+  metadata?: Record<string, string>
   /** The IPv4 address of the machine. */
   primaryIP?: string
 }
@@ -1737,7 +1737,7 @@ export interface JobResult {
   /** The number of the row, from 1. */
   row: number
   /** The values of the row, by column. */
-  values: object
+  values: Record<string, string>
   status: 'done' | 'failed'
   /** Null if no container has exited. */
   exitCode: number | null
@@ -1760,7 +1760,15 @@ export interface JobResult {
   /** The end of the output. In a batch, only one row has it. */
   output: string
   /** The files in the results directory, by path. The container chooses the paths, so validate them before use. */
-  files: object
+  files: Record<
+    string,
+    | {
+        text: string
+      }
+    | {
+        base64: string
+      }
+  >
 }
 
 /** The last line has `count` or `error`. Without such a line, the response was cut off. */
@@ -2109,7 +2117,7 @@ export interface LabelsResponse {
   /** The name of the machine. */
   name: string
   /** The labels of the machine. */
-  metadata: object
+  metadata: Record<string, string>
 }
 
 /** The new leader. */
@@ -2333,7 +2341,7 @@ export interface MachineDetails {
   /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
-  metadata: object
+  metadata: Record<string, string>
   /** The number of units that are placed on the machine. */
   units: number
   /** Empty when nothing is wrong. */
@@ -2469,7 +2477,7 @@ export interface MachineRow {
   /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
-  metadata: object
+  metadata: Record<string, string>
   /** The number of units that are placed on the machine. */
   units: number
   /** Empty when nothing is wrong. */
@@ -2567,7 +2575,7 @@ export interface MetricsHistoryResponse {
   /** The time between two points. A point is the mean of its step. */
   stepMs: number
   /** The points by name, with null where nothing was measured: cpuCores, memoryBytes, networkReceiveBytesPerSecond, networkTransmitBytesPerSecond, diskReadBytesPerSecond, diskWriteBytesPerSecond. The cluster also has machinesReady, machinesLost, unitsActive, unitsActivating, unitsDeactivating, unitsInactive, unitsFailed, unitsUnplaced, storeWritesPerSecond, storeUsedBytes. A history of requests has only requestsPerSecond, status2xxPerSecond, status3xxPerSecond, status4xxPerSecond, status5xxPerSecond, latencyP50Ms, latencyP95Ms, and unmeasuredProxies, whose requests those may lack. */
-  series: object
+  series: Record<string, readonly (number | null)[]>
 }
 
 /** A move that has begun. */
@@ -2812,7 +2820,7 @@ export interface PlacementRules {
   /** Patterns of units that are moved off a machine when this unit is placed on it. */
   replaces: readonly string[]
   /** For every key, the machine's label must have one of the values. */
-  metadata: object
+  metadata: Record<string, readonly string[]>
   /** The unit never runs on these machines. */
   excludedMachineIds: readonly string[]
   /** The unit never runs on machines with these labels. */
@@ -3012,7 +3020,7 @@ export interface ProjectInputs {
     id: string
     name: string
     /** The labels of the machine. */
-    metadata: object
+    metadata: Record<string, string>
     /** Traffic between two machines of the overlay is encrypted if both have WireGuard. */
     overlay?: OverlayRow
   }[]
@@ -4421,7 +4429,7 @@ export interface SettingsResponse {
 export interface SilenceRow {
   id: string
   /** Some of `rule`, `machine` (its name), `project` and `unit`. */
-  matchers: object
+  matchers: Record<string, string>
   reason: string
   /** The author, such as `token alice`; `drain` for the silence of a drained machine. */
   by: string
@@ -4593,7 +4601,7 @@ export interface StatusCounts {
       left: number
     }
     /** The number of units in each active state. A global unit counts once per machine. Job instances are not counted. */
-    units: object
+    units: Record<string, number>
   }
 }
 
@@ -4796,7 +4804,7 @@ export interface TokenRow {
    */
   units?: readonly string[]
   /** The allowed values of each label. If set, access is limited to matching machines. */
-  machines?: object
+  machines?: Record<string, readonly string[]>
   /** If set, access is limited to this project. */
   project?: string
   /** When it was created. In Unix milliseconds. */
@@ -7432,7 +7440,7 @@ export abstract class Operations {
   }
 
   /** The OpenAPI document of this node. */
-  getOpenApiDocument(): Promise<object> {
+  getOpenApiDocument(): Promise<Record<string, unknown>> {
     return this.requestJson({ method: 'GET', path: `/openapi.json` })
   }
 }
