@@ -84,7 +84,9 @@ function describeLeftOut(batches, skipCounts = new Map()) {
     lines.push(`left out: single tests (${count}): ${reason}`)
   }
   if (batches.length > 0) {
-    lines.push('To run them: "sudo npm test" on Debian 12 or 13, or "npm test" in .devcontainer.')
+    lines.push(
+      'To run them, use .devcontainer, or Debian 12 or 13 and: sudo env "PATH=$PATH" npm test',
+    )
   }
   return lines
 }

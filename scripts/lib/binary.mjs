@@ -38,7 +38,7 @@ const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
  */
 export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
 
-/** A copy of `daemonV8Flags` in `src/platform/runtime/large-heap.ts`, because this script cannot import TypeScript. */
+/** A copy of `daemonV8Flags` in `src/platform/runtime/large-heap.ts`, for the reason in project.mjs. */
 export const daemonV8Flags = ['--external-memory-accounted-in-global-limit']
 
 /**

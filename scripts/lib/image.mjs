@@ -1,4 +1,4 @@
-/** Builds dist/jangada-image.tar.zst and prints the progress. It needs a Node that runs TypeScript. */
+/** Builds dist/jangada-image.tar.zst and prints the progress. */
 import { inRoot, nameFor, ownArchitecture, say } from './project.mjs'
 
 /**

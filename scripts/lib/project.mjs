@@ -1,6 +1,6 @@
 /**
  * Paths, output and subprocesses for all scripts. This file must run without any npm package. An older Node must get as
- * far as `runMain`, so no script imports TypeScript at its top.
+ * far as `runMain`, so the scripts that npm starts import no TypeScript at their top.
  */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'

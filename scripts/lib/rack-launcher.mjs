@@ -8,7 +8,7 @@ import { inRoot, pinnedNode, root } from './project.mjs'
 
 export const rackLauncher = inRoot('dist/jangada-rack')
 
-/** A copy of `stateRoot` in `rack/names.ts`, because this script cannot import TypeScript. */
+/** A copy of `stateRoot` in `rack/names.ts`, for the reason in project.mjs. */
 export const racksDirectory = '/var/tmp/jangada-rack'
 
 // The cache saves stripping the types at each start.

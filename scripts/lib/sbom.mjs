@@ -95,7 +95,18 @@ function bundledPackages(architecture) {
  * `napi`), data (`unicode`, `cldr`, `tz`) and tools that the binary does not use.
  */
 const nodeLibraries = ['ada', 'ares', 'brotli', 'icu', 'llhttp', 'nghttp2', 'openssl', 'simdjson']
-nodeLibraries.push('simdutf', 'sqlite', 'undici', 'uv', 'v8', 'zlib', 'zstd')
+nodeLibraries.push(
+  'simdutf',
+  'sqlite',
+  'undici',
+  'uv',
+  'v8',
+  'zlib',
+  'zstd',
+  'libffi',
+  'lief',
+  'merve',
+)
 
 /** `process.versions` describes the binary too, because this process runs on the same pinned Node. */
 function nodeComponent() {

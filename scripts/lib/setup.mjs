@@ -129,10 +129,12 @@ export function missingPackages({ name, release }, { tests, demo, find = findFil
   return [...new Set(missing.map((tool) => tool.package))]
 }
 
+/** sudo has a PATH of its own, which lacks a Node that the user has installed, for example with nvm. */
 export function commandForRoot() {
+  const sudo = 'sudo env "PATH=$PATH"'
   const script = process.env.npm_lifecycle_event
-  if (script === undefined) return `sudo node ${process.argv.slice(1).join(' ')}`
-  return ['start', 'test'].includes(script) ? `sudo npm ${script}` : `sudo npm run ${script}`
+  if (script === undefined) return `${sudo} node ${process.argv.slice(1).join(' ')}`
+  return `${sudo} npm ${['start', 'test'].includes(script) ? '' : 'run '}${script}`
 }
 
 /**

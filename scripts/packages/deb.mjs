@@ -1,5 +1,5 @@
 /**
- * Builds the Debian package from the binary and the files in `debian`. It needs a Node that runs TypeScript.
+ * Builds the Debian package from the binary and the files in `debian`.
  *
  * The binary is /usr/lib/jangada/jangada, and /usr/bin/jangada links to it. A new package and `jangada cluster upgrade`
  * both replace this one file, so neither can hide the other, and the service needs no write access to /usr/bin.

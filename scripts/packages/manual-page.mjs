@@ -1,4 +1,4 @@
-/** Writes jangada(1) from the definitions of the command line. It needs a Node that runs TypeScript. */
+/** Writes jangada(1) from the definitions of the command line. */
 import { globalOptions } from '../../src/tools/cli/command.ts'
 import { commands } from '../../src/tools/cli/commands.ts'
 import { commandName, readDefinition } from '../../src/tools/cli/completion/definitions.ts'

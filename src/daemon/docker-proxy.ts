@@ -30,7 +30,7 @@ const idleMs = 60_000
 /** Each attached `docker run` has two connections. */
 const connectionsMax = 16_384
 /** A seccomp profile, the largest part of a request, has about 20 kB. */
-const createBytesMax = 4 * 1024 * 1024
+const bodyBytesMax = 4 * 1024 * 1024
 
 /** Capture groups: the path before the container, the container, and the action with its slash. */
 const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
@@ -100,9 +100,8 @@ export function dockerProxy(options: DockerProxyOptions): http.Server {
   server.maxConnections = connectionsMax
   server.on('upgrade', (request, client, head) => {
     client.on('error', () => undefined)
-    resolveNameInUrl(options.engineSocket, request.url ?? '').then(
-      (url) => relay(request, url, { client, head, engineSocket: options.engineSocket }),
-      () => client.destroy(),
+    relay(request, { client, head, engineSocket: options.engineSocket }).catch(() =>
+      client.destroy(),
     )
   })
   return server
@@ -110,23 +109,27 @@ export function dockerProxy(options: DockerProxyOptions): http.Server {
 
 /**
  * Passes the streams of `attach` and `exec` in both directions. Each direction can be closed independently of the
- * other.
+ * other. `head` is the input that has arrived after the request's body.
  */
-function relay(
-  { method, headersDistinct }: http.IncomingMessage,
-  url: string,
+async function relay(
+  request: http.IncomingMessage,
   {
     client,
     head,
     engineSocket,
   }: { readonly client: Duplex; readonly head: Buffer; readonly engineSocket: string },
-): void {
+): Promise<void> {
+  const body = await readBody(request)
+  const url = await resolveNameInUrl(engineSocket, request.url ?? '')
   if (client.destroyed) return
+  const { method, headersDistinct } = request
+  delete headersDistinct['transfer-encoding']
+  headersDistinct['content-length'] = [String(Buffer.byteLength(body))]
   const engine = net.connect({ path: engineSocket, allowHalfOpen: true })
   const headers = Object.entries(headersDistinct).flatMap(([name, values = []]) =>
     values.map((value) => `${name}: ${value}\r\n`),
   )
-  engine.write(`${method} ${url} HTTP/1.1\r\n${headers.join('')}\r\n`)
+  engine.write(`${method} ${url} HTTP/1.1\r\n${headers.join('')}\r\n${body}`)
   // Even an empty write fails if the engine has already refused the request and closed.
   if (head.length > 0) engine.write(head)
   client.pipe(engine).pipe(client)
@@ -257,16 +260,19 @@ async function getFromEngine<T>(socketPath: string, path: string): Promise<T> {
   return (await readJson(response)) as T
 }
 
-async function readJson(request: http.IncomingMessage): Promise<object> {
+async function readBody(request: http.IncomingMessage): Promise<string> {
   let text = ''
   for await (const part of request.setEncoding('utf8')) {
     text += part as string
-    if (text.length > createBytesMax) throw new Error('the request is too large')
+    if (text.length > bodyBytesMax) throw new Error('the request is too large')
   }
+  return text
+}
+
+async function readJson(request: http.IncomingMessage): Promise<object> {
   // Keep large integers exactly: limits such as 2^63 - 1 occur in requests.
-  const { rawJSON } = JSON as unknown as { rawJSON: (source: string) => unknown }
-  return JSON.parse(text, (_key, value: unknown, context?: { source: string }) =>
-    typeof value === 'number' && context !== undefined ? rawJSON(context.source) : value,
+  return JSON.parse(await readBody(request), (_key, value: unknown, { source }) =>
+    typeof value === 'number' ? JSON.rawJSON(source!) : value,
   ) as object
 }
 

@@ -4,6 +4,7 @@ import net from 'node:net'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import type { Duplex } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import type { HostUnitOwner } from '../../src/base/units/host-units.ts'
@@ -41,7 +42,7 @@ const echoEngine: http.RequestListener = (request, response) => {
   else request.pipe(response)
 }
 
-/** Resolves with the path of the proxy's socket. */
+/** Resolves with the path of the proxy's socket, and both servers. */
 async function listen(t: Test, caller: HostUnitOwner | undefined, onRequest: http.RequestListener) {
   const directory = await mkdtemp(path.join(tmpdir(), 'proxy-'))
   const engineSocket = path.join(directory, 'engine')
@@ -59,7 +60,7 @@ async function listen(t: Test, caller: HostUnitOwner | undefined, onRequest: htt
     for (const server of [proxy, engine]) server.close().closeAllConnections()
     await rm(directory, { recursive: true })
   })
-  return socketPath
+  return { socketPath, engine, proxy }
 }
 
 async function responseTo(request: http.ClientRequest): Promise<string> {
@@ -69,7 +70,7 @@ async function responseTo(request: http.ClientRequest): Promise<string> {
 
 /** Starts a proxy in front of `echoEngine`, and resolves with a function that sends it a POST request. */
 async function startProxy(t: Test, caller: HostUnitOwner | undefined) {
-  const socketPath = await listen(t, caller, echoEngine)
+  const { socketPath } = await listen(t, caller, echoEngine)
   return (url: string, body = ''): Promise<string> =>
     responseTo(http.request({ socketPath, agent: false, method: 'POST', path: url }).end(body))
 }
@@ -143,7 +144,7 @@ t.test('a process that belongs to no host unit cannot create a container', async
 })
 
 t.test('the proxy forwards a response that the engine sends before the request ends', async (t) => {
-  const socketPath = await listen(t, owner, ({ socket, headers }) => {
+  const { socketPath } = await listen(t, owner, ({ socket, headers }) => {
     // dockerd responds as soon as the JSON is complete.
     // The last byte of the body, a newline, reaches the proxy before that response does.
     client.write('\n', () => {
@@ -157,3 +158,36 @@ t.test('the proxy forwards a response that the engine sends before the request e
   client.write('POST /exec/1/start HTTP/1.1\r\nHost: docker\r\nContent-Length: 3\r\n\r\n{}')
   t.match(await once(client, 'data'), [/^HTTP\/1.1 201 /])
 })
+
+const upgradeHead =
+  'POST /exec/1/start HTTP/1.1\r\nHost: d\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n'
+const upgrades = {
+  'no body': { parts: [`${upgradeHead}\r\nin`], body: '' },
+  'a body': { parts: [`${upgradeHead}Content-Length: 2\r\n\r\n{}in`], body: '{}' },
+  'a late body': { parts: [`${upgradeHead}Content-Length: 2\r\n\r\n{`, '}in'], body: '{}' },
+  'a chunked body': {
+    parts: [`${upgradeHead}Transfer-Encoding: chunked\r\n\r\n`, '2\r\n{}\r\n0\r\n\r\nin'],
+    body: '{}',
+  },
+}
+
+for (const [name, { parts, body }] of Object.entries(upgrades)) {
+  t.test(
+    `an upgrade with ${name} reaches the engine, and so does the input after it`,
+    async (t) => {
+      const { socketPath, engine, proxy } = await listen(t, owner, echoEngine)
+      const respond = async (request: http.IncomingMessage, stream: Duplex, head: Buffer) => {
+        const received = { body: await text(request), input: String(head) }
+        stream.on('data', (input) => (received.input += String(input)))
+        // Like `docker exec -i sort`, it answers after its input has ended.
+        stream.once('end', () => stream.end(JSON.stringify(received)))
+      }
+      engine.on('upgrade', (...args) => void respond(...args))
+      const client = net.connect(socketPath)
+      client.write(parts[0]!)
+      await once(proxy, 'upgrade')
+      client.end(`${parts[1] ?? ''}put`)
+      t.equal(await text(client), JSON.stringify({ body, input: 'input' }))
+    },
+  )
+}

@@ -27,7 +27,7 @@ t.setTimeout(timeoutMs)
 
 /** Returns a Debian root file system: debootstrap's minbase variant, and the one library that Node needs besides. */
 function bareDebian(): string {
-  const directory = path.join(cache, 'minbase')
+  const directory = path.join(cache, 'minbase-with-libatomic')
   if (existsSync(directory)) return directory
   mkdirSync(cache, { recursive: true })
   const draft = mkdtempSync(path.join(cache, 'minbase-'))

@@ -62,7 +62,7 @@ for (const name of ['build:deb'] as const) {
     t.equal(status, 1)
     t.equal(stdout, '')
     t.match(stderr, /needs root/)
-    t.ok(stderr.endsWith(`as root, for example: sudo npm run ${name}\n`), stderr)
+    t.ok(stderr.endsWith(`as root, for example: sudo env "PATH=$PATH" npm run ${name}\n`), stderr)
   })
 
   t.test(`npm run ${name} on a non-Linux system names the supported system`, async (t) => {

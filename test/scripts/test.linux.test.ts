@@ -41,7 +41,7 @@ t.test('without root, the other tests run, and the end says what was left out', 
   t.same({ status, stderr }, { status: 0, stderr: '' })
   t.match(stdout, /^left out: .*\(1 file\): .*root$/m)
   t.match(stdout, /^left out: .*a kite$/m)
-  t.match(stdout, 'sudo npm test')
+  t.match(stdout, /sudo .*npm test/)
   t.match(stdout, /--all.* 1 file/)
   t.match(stdout, /\n2 passed, 0 failed\n$/)
   t.match(runTests(notRoot, 'e.rack'), { status: 1, stderr: /^left out: / }, 'nothing can run')

@@ -69,7 +69,7 @@ async function followPage(t: Test, name: string): Promise<void> {
 await t.test('without access to Docker, a build names the ways forward', async (t) => {
   const { code, stderr } = await userWithoutDocker('npm run build:deb')
   t.equal(code, 1)
-  t.match(stderr, /group "docker"[^]*sudo npm run build:deb/)
+  t.match(stderr, /group "docker"[^]*sudo .*npm run build:deb/)
 })
 
 await t.test("the demo's pages open on the computer, and only on its loopback", async (t) => {

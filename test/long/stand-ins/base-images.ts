@@ -30,14 +30,15 @@ export const withoutUnneededFiles = [
   './usr/share/locale',
 ].map((pattern) => `--exclude=${pattern}`)
 
-/** Returns a directory with Debian 12, and the packages of the Dockerfile in `examples/NAME`. */
+/** Returns a directory with Debian 12, the packages `ofBaseImage`, and those of the Dockerfile in `examples/NAME`. */
 export async function debianWithPackages(
   name: string,
   onStage: (what: string) => void,
+  ofBaseImage: readonly string[] = [],
 ): Promise<string> {
   const dockerfile = await readFile(path.join(examplesDirectory, name, 'Dockerfile'), 'utf8')
   const packages = /--no-install-recommends (.*) \\/.exec(dockerfile)![1]!.split(' ')
-  return debianRoot(name, 'bookworm', packages, onStage)
+  return debianRoot(name, 'bookworm', [...ofBaseImage, ...packages], onStage)
 }
 
 /** Returns a directory with this release of Debian and these packages. `name` is its name in the cache. */

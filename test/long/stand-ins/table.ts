@@ -36,7 +36,7 @@ const onRequest = {
   'node:26-bookworm-slim': {
     instructions: [],
     files: async (onStage) => {
-      const debian = await debianWithPackages('load-test', onStage)
+      const debian = await debianWithPackages('load-test', onStage, ['libatomic1'])
       const node = await nodeWithPackages('load-test')
       return ['-C', debian, '.', '-C', node, ...nodeFiles]
     },
