@@ -25,18 +25,17 @@ import { onlyQuickCommands } from './without-modules.mjs'
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
 
 /**
- * The V8 flags of the binary:
- * - `--max-semi-space-size=8`: most objects created at startup soon become garbage. With a small young
- *   generation, V8 frees their memory early.
- * - `--no-concurrent-marking`: V8 may end a garbage collection before its concurrent markers are done. It
- *   then marks a whole large heap in one pause. Without concurrent markers it marks
- *   for a millisecond at a time.
+ * The V8 flags of the binary. Most objects created at startup soon become garbage. With a small young generation, V8
+ * frees their memory early.
+ *
+ * Concurrent marking must stay on. V8 does not collect the young generation while it marks the old one, so a slow
+ * marking ends in a long pause: 300 ms instead of 100 ms with 100,000 units.
  *
  * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So the
  * daemon sets such flags at run time (`src/platform/runtime/large-heap.ts`,
  * `src/platform/runtime/early-optimization.ts`).
  */
-export const v8Flags = ['--max-semi-space-size=8', '--no-concurrent-marking']
+export const v8Flags = ['--max-semi-space-size=8']
 
 /** A copy of `daemonV8Flags` in `src/platform/runtime/large-heap.ts`, for the reason in project.mjs. */
 export const daemonV8Flags = ['--external-memory-accounted-in-global-limit']
