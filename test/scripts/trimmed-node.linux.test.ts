@@ -2,7 +2,7 @@
  * All other tests of the source run on a Node with full ICU data, so they cannot notice that the binary lacks an item.
  * These tests evaluate the same expressions in the pinned Node and in a copy with trimmed data.
  */
-import { execFile } from 'node:child_process'
+import { execFile, spawnSync } from 'node:child_process'
 import { copyFileSync, globSync, readFileSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -10,13 +10,18 @@ import { promisify } from 'node:util'
 import t from 'tap'
 
 const root = path.join(import.meta.dirname, '../..')
-const library = pathToFileURL(path.join(root, 'scripts/lib/icu-data.mjs')).href
-const { trimIcuData } = (await import(library)) as { readonly trimIcuData: (file: string) => void }
+const load = (name: string) => import(pathToFileURL(path.join(root, 'scripts/lib', name)).href)
+type Trim = (file: string) => void
+const { trimIcuData } = (await load('icu-data.mjs')) as { readonly trimIcuData: Trim }
+const { removeUnwindIndex } = (await load('unwind-index.mjs')) as {
+  readonly removeUnwindIndex: Trim
+}
 
 const directory = t.testdir({ 'without-icu': 'not an executable' })
 const trimmedNode = path.join(directory, 'node')
 copyFileSync(process.execPath, trimmedNode)
 trimIcuData(trimmedNode)
+removeUnwindIndex(trimmedNode)
 
 /** Returns the value of each expression. Rejects if an expression throws, or if V8 aborts the process. */
 async function evaluate(node: string, expressions: readonly string[], env = {}): Promise<unknown> {
@@ -134,4 +139,18 @@ for (const [language, TZ] of [
 
 t.test('the build fails if it does not find the ICU data', async (t) => {
   t.throws(() => trimIcuData(path.join(directory, 'without-icu')), /expected exactly one package/)
+})
+
+/** The names in the native stack that `node` prints when it aborts. */
+function nativeStackOf(node: string): string[] {
+  const script = 'ulimit -c 0; exec "$0" --eval "process.abort()"'
+  const { stderr } = spawnSync('sh', ['-c', script, node], { encoding: 'utf8' })
+  return Array.from(stderr.matchAll(/^ *\d+: 0x[0-9a-f]+ (.*)\[/gm), ([, name = '']) => name)
+}
+
+t.test('without the index of the unwinder, a crash prints the same native stack', async (t) => {
+  const expected = nativeStackOf(process.execPath)
+  t.ok(expected.length > 0)
+  t.same(nativeStackOf(trimmedNode), expected)
+  t.throws(() => removeUnwindIndex(trimmedNode), 'an index of another form fails the build')
 })
