@@ -15,6 +15,7 @@ import { clusterInvariants } from './invariants/all.ts'
 import { membersBehind } from './invariants/convergence.ts'
 import { Violation } from './invariants/invariant.ts'
 import { linearizable } from './invariants/linearizable.ts'
+import { checkOpenFiles } from './invariants/open-files.ts'
 import { checkRestart } from './invariants/restart-changes-nothing.ts'
 import { stolenWorker } from './invariants/stolen-worker.ts'
 import { watches } from './invariants/watches.ts'
@@ -221,7 +222,7 @@ async function runHistory(cluster: SimulatedCluster, actors: Actors): Promise<nu
   await waitForRecovery(cluster, actors)
   const recoveryMs = cluster.time.nowMs - faultsEndedMs
   clients.isStopped = true
-  await cluster.runFor(stableMs)
+  await checkOpenFiles(cluster, () => cluster.runFor(stableMs))
   await cluster.runUntil(() => membersBeingAdded(cluster).length === 0, catchUpMs)
   const laterProblems = findProblems(cluster)
   if (laterProblems.length > 0)

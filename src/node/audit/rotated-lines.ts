@@ -9,6 +9,7 @@ import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import {
+  closeOnFailure,
   type Disk,
   DiskError,
   type DiskFile,
@@ -119,6 +120,7 @@ export class RotatedLines {
     await this.append('')
     this.#syncTimer?.cancel()
     await this.#sync()
+    await this.#closeFile()
   }
 
   async #sync(): Promise<void> {
@@ -147,9 +149,11 @@ export class RotatedLines {
     const lastName = (await this.#list()).at(-1)
     if (lastName === undefined || this.#lostLines > 0) return undefined
     const file = await disk.open(`${directory}/${lastName}`, { create: false })
-    const size = await file.size()
-    await file.write(size, Uint8Array.of(newline))
-    return { file, size: size + 1 }
+    return closeOnFailure(file, async () => {
+      const size = await file.size()
+      await file.write(size, Uint8Array.of(newline))
+      return { file, size: size + 1 }
+    })
   }
 
   async #openNext(): Promise<{ file: DiskFile; size: number }> {
@@ -162,7 +166,7 @@ export class RotatedLines {
     const number = Number.parseInt(names.at(-1) ?? '0', 10) + 1
     const name = `${directory}/${String(number).padStart(12, '0')}.jsonl`
     const file = await disk.open(name, { create: true })
-    await disk.syncDirectory(directory)
+    await closeOnFailure(file, () => disk.syncDirectory(directory))
     return { file, size: 0 }
   }
 

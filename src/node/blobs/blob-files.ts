@@ -10,6 +10,7 @@ import {
   DiskError,
   type DiskFile,
   makeDurableDirectory,
+  withFile,
 } from '../../ports/files/disk.ts'
 import type { SharedChunks } from './shared-chunks.ts'
 import { type ByteRange, type FileStream, readChunks, streamFile } from './stream-file.ts'
@@ -107,7 +108,7 @@ export class BlobFiles {
       temporaries.push(path)
       const hash = this.#newSha256()
       const checked = expected ? verified(chunks, expected, hash) : hashed(chunks, hash)
-      await this.#withFile(path, true, (file) => this.#append(file, 0, checked))
+      await withFile(this.#disk, path, { create: true }, (file) => this.#append(file, 0, checked))
       const digest = expected?.sha256 ?? hash.digestHex()
       complete.set(digest, path)
       return digest
@@ -145,7 +146,7 @@ export class BlobFiles {
     }
     await this.prepare()
     try {
-      await this.#withFile(path, !(await this.#disk.exists(path)), copy)
+      await withFile(this.#disk, path, { create: !(await this.#disk.exists(path)) }, copy)
     } catch (error) {
       // A partial copy with wrong bytes must not be continued, and a full disk needs the space.
       const isUseless = isJangadaError(error, 'JGD_DIGEST_MISMATCH') || error instanceof DiskError
@@ -181,19 +182,6 @@ export class BlobFiles {
   async #removeIncoming(isObsolete: (name: string) => boolean): Promise<void> {
     for (const name of (await this.#disk.list(this.#incoming)).filter(isObsolete)) {
       await this.#disk.remove(`${this.#incoming}/${name}`)
-    }
-  }
-
-  async #withFile(
-    path: string,
-    create: boolean,
-    use: (file: DiskFile) => Promise<void>,
-  ): Promise<void> {
-    const file = await this.#disk.open(path, { create })
-    try {
-      await use(file)
-    } finally {
-      await file.close()
     }
   }
 

@@ -1,7 +1,7 @@
 /** Streams a file of a disk, or a part of it, in bounded chunks. */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { Disk, DiskFile } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk, type DiskFile } from '../../ports/files/disk.ts'
 import type { SharedChunks } from './shared-chunks.ts'
 
 /**
@@ -38,7 +38,7 @@ export async function streamFile(
   shared?: SharedChunks,
 ): Promise<FileStream> {
   const file = await disk.open(path, { create: false })
-  try {
+  return closeOnFailure(file, async () => {
     const size = await file.size()
     const { start = 0, end = size } = range
     if (!Number.isSafeInteger(start) || !Number.isSafeInteger(end) || start < 0 || start > end) {
@@ -53,10 +53,7 @@ export async function streamFile(
       await reader.close()
     }
     return { size, start, end, chunks: readChunks(reader, start, end, close), close }
-  } catch (error) {
-    await file.close()
-    throw error
-  }
+  })
 }
 
 /** The bytes from `start` up to, but not including, `end`. Calls `close` when the iteration ends, even early. */

@@ -23,7 +23,7 @@ import {
   type SlotVersion,
 } from '../../core/disk-boot/slot.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
-import { type Disk, type DiskFile, makeDurableDirectory } from '../../ports/files/disk.ts'
+import { type Disk, type DiskFile, makeDurableDirectory, withFile } from '../../ports/files/disk.ts'
 import type { FileStream } from '../blobs/stream-file.ts'
 import { verified } from '../blobs/verify.ts'
 
@@ -226,28 +226,22 @@ export class BootSlots {
   ): Promise<void> {
     const { disk } = this.#options
     await disk.remove(name)
-    const file = await disk.open(name, { create: true })
-    try {
+    await withFile(disk, name, { create: true }, async (file) => {
       let length = 0
       for (const part of parts) length = await append(file, length, part)
       await file.sync()
-    } finally {
-      await file.close()
-    }
+    })
   }
 
   /** Overwrites the file in place, so that its position on the disk does not change: GRUB writes to it too. */
   async #replaceState(state: BootState): Promise<void> {
     const { disk } = this.#options
     const bytes = encodeBootState(state)
-    const file = await disk.open(stateFile, { create: false })
-    try {
+    await withFile(disk, stateFile, { create: false }, async (file) => {
       assert((await file.size()) === bytes.length, 'the file with the state keeps its size')
       await file.write(0, bytes)
       await file.sync()
-    } finally {
-      await file.close()
-    }
+    })
   }
 }
 

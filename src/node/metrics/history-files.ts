@@ -14,7 +14,7 @@ import type { Frame } from '../../core/metrics/frame.ts'
 import type { History } from '../../core/metrics/history.ts'
 import { tableNames } from '../../core/metrics/series.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Disk, DiskError, makeDurableDirectory } from '../../ports/files/disk.ts'
+import { type Disk, DiskError, makeDurableDirectory, withFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 
 export const historyDirectory = 'metrics'
@@ -114,12 +114,8 @@ export class HistoryFiles {
     if (offset === 0 && !(await disk.exists(historyDirectory))) {
       await makeDurableDirectory(disk, historyDirectory)
     }
-    const opened = await disk.open(file.path, { create: offset === 0 })
-    try {
-      await opened.write(offset, encoded)
-    } finally {
-      await opened.close()
-    }
+    const create = offset === 0
+    await withFile(disk, file.path, { create }, (opened) => opened.write(offset, encoded))
     file.bytes = offset + encoded.length
     file.timesMs.push(frame.atMs)
   }

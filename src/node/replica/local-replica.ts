@@ -17,7 +17,7 @@ import { Store } from '../../core/store/store.ts'
 import { SnapshotRestore } from '../../core/store/snapshot-restore.ts'
 import type { Command, Operation } from '../../core/store/types.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { Disk } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk } from '../../ports/files/disk.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 import { internalError, leavesLogIntact, makesLogUnusable } from '../wal/errors.ts'
@@ -423,7 +423,8 @@ export async function createFirstMember(
       failure = error
     },
   })
-  await wal.writeSnapshot({ ...position, config: onlyVoter }, store.snapshotChunks())
+  const snapshot = { ...position, config: onlyVoter }
+  await closeOnFailure(wal, () => wal.writeSnapshot(snapshot, store.snapshotChunks()))
   await wal.close()
   if (failure !== undefined) throw failure
 }

@@ -1,7 +1,7 @@
 /**
  * Reads the segments of a directory and returns the log and the position where writing continues.
  */
-import type { Disk } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk, withFile } from '../../ports/files/disk.ts'
 import { damagedLogError } from './errors.ts'
 import type { WalIdentity } from './identity.ts'
 import { sequenceOf, type WalPaths } from './paths.ts'
@@ -151,9 +151,7 @@ async function removeSpare(
  */
 async function syncSealed(disk: Disk, sealed: FullSegment | undefined): Promise<void> {
   if (sealed === undefined) return
-  const file = await disk.open(sealed.path, { create: false })
-  await file.sync()
-  await file.close()
+  await withFile(disk, sealed.path, { create: false }, (file) => file.sync())
 }
 
 async function continueIn(
@@ -163,12 +161,14 @@ async function continueIn(
   length: number,
   scanned: Extract<ScannedSegment, { kind: 'used' }>,
 ): Promise<Segment> {
-  const file = await disk.open(path, { create: false })
-  if (scanned.tornEnd > scanned.end) await eraseTorn(file, scanned.end, scanned.tornEnd)
   // A power failure may have shortened a segment that was extended for a long frame. The frame that seals the
   // segment still needs space.
   const capacity = Math.max(length, scanned.end + sealBytes)
-  if (capacity > length) await file.allocate(capacity)
-  await file.sync()
+  const file = await disk.open(path, { create: false })
+  await closeOnFailure(file, async () => {
+    if (scanned.tornEnd > scanned.end) await eraseTorn(file, scanned.end, scanned.tornEnd)
+    if (capacity > length) await file.allocate(capacity)
+    await file.sync()
+  })
   return { sequence, path, file, capacity, offset: scanned.end }
 }

@@ -9,7 +9,7 @@ import { assert } from '../../base/assert.ts'
 import { ByteReader, readUint32 } from '../../base/encoding/byte-reader.ts'
 import { ByteWriter } from '../../base/encoding/byte-writer.ts'
 import { bytesEqual, fromHex, utf8 } from '../../base/encoding/bytes.ts'
-import type { Disk, DiskFile } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk, type DiskFile } from '../../ports/files/disk.ts'
 import { damagedLogError, foreignLogError, unknownVersionError } from './errors.ts'
 import { findFrame, frameLength, isZero, looksTorn, readFrame } from './frame.ts'
 import type { WalIdentity } from './identity.ts'
@@ -46,16 +46,12 @@ export async function createSegment(
 ): Promise<Segment> {
   const path = paths.segment(sequence)
   const file = await disk.open(path, { create: true })
-  try {
+  await closeOnFailure(file, async () => {
     await file.allocate(capacity)
     await file.write(0, encodeHeader(identity, sequence))
     await file.sync()
     await disk.syncDirectory(paths.segments)
-  } catch (error) {
-    // Do not leave the file open. Report the original error even if `close` fails too.
-    await file.close().catch(() => undefined)
-    throw error
-  }
+  })
   return { sequence, path, file, capacity, offset: firstFrameOffset }
 }
 

@@ -19,7 +19,7 @@
 import type { JangadaError } from '../../base/errors.ts'
 import { type Index, index as toIndex, noMember, term as toTerm } from '../../base/ids.ts'
 import type { Entry, HardState, RestoredState, SnapshotRef } from '../../core/raft/types.ts'
-import { type Disk, makeDurableDirectory } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk, makeDurableDirectory } from '../../ports/files/disk.ts'
 import type { AppendRequest } from './append-request.ts'
 import {
   damagedLogError,
@@ -143,9 +143,6 @@ export class Wal {
       const log = await readLog(disk, paths, identity)
       if (log.tornBytes > 0)
         repairs.push(`${log.current.path}: removed ${log.tornBytes} bytes of an incomplete write`)
-      const combined = combineLogAndSnapshot(log, snapshots.newest ?? noSnapshot, paths)
-      for (const path of [...damagedFiles, ...log.segmentsBeforeGap]) await disk.remove(path)
-      await snapshots.removeOld()
       const { current, currentMaxIndex, fullSegments, replay } = log
       const { last, hardState: written } = replay
       const state = { current, currentMaxIndex, fullSegments, last, hardState: written }
@@ -157,16 +154,16 @@ export class Wal {
         meter: options.meter,
       })
       const wal = new Wal(identity, writer, snapshots)
-      const { snapshot, hardState, isReset } = combined
-      try {
+      return closeOnFailure(wal, async () => {
+        const newest = snapshots.newest ?? noSnapshot
+        const { snapshot, hardState, isReset } = combineLogAndSnapshot(log, newest, paths)
+        for (const path of [...damagedFiles, ...log.segmentsBeforeGap]) await disk.remove(path)
+        await snapshots.removeOld()
         await writer.start()
         if (isReset) await writer.append({ entries: [], snapshot, hardState })
-      } catch (error) {
-        await writer.close().catch(() => undefined)
-        throw error
-      }
-      const entries = isReset ? [] : recentEntries(replay, snapshot, options)
-      return { wal, restored: { hardState, snapshot, entries }, repairs }
+        const entries = isReset ? [] : recentEntries(replay, snapshot, options)
+        return { wal, restored: { hardState, snapshot, entries }, repairs }
+      })
     })
   }
 

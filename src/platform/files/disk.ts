@@ -74,6 +74,17 @@ export async function openForReading(file: string): Promise<DiskFile> {
   return new DirectoryFile(file, handle)
 }
 
+/**
+ * Node ends the process when it collects an open `FileHandle`. A forgotten file is a bug, but it has damaged nothing,
+ * and is most likely after a failure of the disk. So this registry keeps each handle until it has closed it.
+ */
+const forgottenFiles = new FinalizationRegistry<{ name: string; handle: FileHandle }>(
+  ({ name, handle }) => {
+    process.emitWarning(`${name} was not closed, which is a bug in Jangada`)
+    handle.close().catch(() => undefined)
+  },
+)
+
 class DirectoryFile implements DiskFile {
   readonly path: string
   readonly #handle: FileHandle
@@ -82,6 +93,7 @@ class DirectoryFile implements DiskFile {
   constructor(name: string, handle: FileHandle) {
     this.path = name
     this.#handle = handle
+    forgottenFiles.register(this, { name, handle }, this)
   }
 
   read(offset: number, length: number): Promise<Uint8Array> {
@@ -151,6 +163,7 @@ class DirectoryFile implements DiskFile {
   }
 
   close(): Promise<void> {
+    forgottenFiles.unregister(this)
     return withDiskError('close', this.path, () => this.#handle.close())
   }
 

@@ -9,7 +9,10 @@
  * may have dropped the pages (PostgreSQL's fsync post-mortem of 2018).
  */
 export interface Disk {
-  /** Opens a file for reading and writing. With `create`, the file must not exist yet. */
+  /**
+   * Opens a file for reading and writing. With `create`, the file must not exist yet. The caller must close it, also after
+   * a failure: use `withFile`, or `closeOnFailure` for a file that stays open.
+   */
   open(path: string, options: { create: boolean }): Promise<DiskFile>
   readFile(path: string): Promise<Uint8Array>
   /** The names in `path`, sorted. Empty when the directory is absent. */
@@ -57,14 +60,40 @@ export class DiskError extends Error {
   }
 }
 
+/** Opens a file like `Disk.open`, and closes it when `use` has resolved or rejected. */
+export async function withFile<T>(
+  disk: Disk,
+  path: string,
+  options: { create: boolean },
+  use: (file: DiskFile) => Promise<T>,
+): Promise<T> {
+  const file = await disk.open(path, options)
+  const result = await closeOnFailure(file, () => use(file))
+  await file.close()
+  return result
+}
+
+/** Runs `work`. If that rejects, closes the file, and rejects with the same error even if `close` fails too. */
+export async function closeOnFailure<T>(
+  file: Pick<DiskFile, 'close'>,
+  work: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await work()
+  } catch (error) {
+    await file.close().catch(() => undefined)
+    throw error
+  }
+}
+
 /** Replaces `path` atomically: writes a temporary file, syncs it, renames it and syncs the directory. */
 export async function replaceFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const temporary = `${path}.new`
   await disk.remove(temporary)
-  const file = await disk.open(temporary, { create: true })
-  await file.write(0, bytes)
-  await file.sync()
-  await file.close()
+  await withFile(disk, temporary, { create: true }, async (file) => {
+    await file.write(0, bytes)
+    await file.sync()
+  })
   await disk.rename(temporary, path)
   const slash = path.lastIndexOf('/')
   await disk.syncDirectory(slash < 0 ? '' : path.slice(0, slash))

@@ -12,7 +12,7 @@ import { walDirectory } from '../../node/replica/log/directory.ts'
 import { foreignLogError } from '../../node/wal/errors.ts'
 import type { WalIdentity } from '../../node/wal/identity.ts'
 import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
-import type { Disk } from '../../ports/files/disk.ts'
+import { closeOnFailure, type Disk } from '../../ports/files/disk.ts'
 import { keysUnder } from './snapshot-file.ts'
 
 /** Applies `operations` to `store`, as if they were in a log entry after the last applied entry. */
@@ -102,7 +102,8 @@ async function writeLog(disk: Disk, identity: WalIdentity, store: Store): Promis
   })
   const config = onlyVoter(identity.memberId)
   const position = { index: store.appliedIndex, term: store.appliedTerm }
-  await wal.writeSnapshot({ ...position, config }, store.snapshotChunks())
+  const snapshot = { ...position, config }
+  await closeOnFailure(wal, () => wal.writeSnapshot(snapshot, store.snapshotChunks()))
   await wal.close()
   if (failure !== undefined) throw failure
 }

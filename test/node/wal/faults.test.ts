@@ -10,7 +10,6 @@ import { Wal } from '../../../src/node/wal/wal.ts'
 import type { Disk } from '../../../src/ports/files/disk.ts'
 import { SimulatedTime } from '../../sim/ports/clock.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
-import { wrappedDisk } from '../../support/wrapped-disk.ts'
 import {
   codeOf,
   zeroFrom,
@@ -284,24 +283,10 @@ t.test('a log that could not be opened keeps no file open', async (t) => {
   await wal.append({ entries: entries(1, 3) })
   disk.killProcess()
   disk.capacityBytes = 0
-  let openFiles = 0
-  const wrapped = wrappedDisk(disk.mount(), (file) => ({
-    close: async () => {
-      openFiles -= 1
-      await file.close()
-    },
-  }))
-  const counting: Disk = {
-    ...wrapped,
-    open: async (path, openOptions) => {
-      const file = await wrapped.open(path, openOptions)
-      openFiles += 1
-      return file
-    },
-  }
+  const mount = disk.mount()
   for (let attempt = 0; attempt < 3; attempt += 1) {
-    t.equal(await codeOf(Wal.open(counting, identity, options())), 'JGD_DISK_FULL')
-    t.equal(openFiles, 0, 'neither the log nor its next segment stays open')
+    t.equal(await codeOf(Wal.open(mount, identity, options())), 'JGD_DISK_FULL')
+    t.same(disk.openFiles, [], 'neither the log nor its next segment stays open')
   }
 })
 

@@ -11,7 +11,7 @@ import { sha1 } from '../../../base/encoding/sha1.ts'
 import { cutText } from '../../../base/text/text.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
-import { type Disk, makeDurableDirectory } from '../../../ports/files/disk.ts'
+import { type Disk, makeDurableDirectory, withFile } from '../../../ports/files/disk.ts'
 import type { Log } from '../../../ports/log.ts'
 import { linesSchema } from '../../logs/messages.ts'
 import { checker } from '../../wire/calls.ts'
@@ -81,9 +81,8 @@ export class PreviousRuns {
       // Write and rename, so that no reader sees a partial file. Skip fsync: it would delay the unit's next start.
       const draft = `${directory}/${name}.new`
       await disk.remove(draft)
-      const file = await disk.open(draft, { create: true })
-      await file.write(0, utf8(JSON.stringify(run)))
-      await file.close()
+      const bytes = utf8(JSON.stringify(run))
+      await withFile(disk, draft, { create: true }, (file) => file.write(0, bytes))
       await disk.rename(draft, `${directory}/${name}`)
     } catch (error) {
       log.debug('cannot keep the output of a run', { unit, cause: describeError(error) })

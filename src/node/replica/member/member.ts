@@ -280,6 +280,10 @@ export class Member {
   async stop(): Promise<void> {
     if (this.#stopped) return
     this.#end(shuttingDownError())
+    await this.#closeFiles()
+  }
+
+  async #closeFiles(): Promise<void> {
     await this.#snapshots.stop()
     await this.#options.log.close()
   }
@@ -299,7 +303,7 @@ export class Member {
     this.#options.logger.error('the member has failed', { reason })
     this.#end(shuttingDownError())
     // After any other kind of failure the whole process ends, so the log need not be closed.
-    if (failureKind === 'state') void this.#options.log.close().catch(() => undefined)
+    if (failureKind === 'state') void this.#closeFiles().catch(() => undefined)
     this.#options.onFatal(reason, failureKind)
   }
 

@@ -149,6 +149,11 @@ export class SimulatedDisk {
     return node instanceof DirectoryNode ? [...node.entries.keys()].toSorted() : []
   }
 
+  /** The files that the running process has opened, and not closed. */
+  get openFiles(): readonly DiskFile[] {
+    return [...(this.#mounted?.openFiles ?? [])]
+  }
+
   get usedBytes(): number {
     let used = 0
     for (const file of this.#root.files()) used += file.length
@@ -235,6 +240,7 @@ export class SimulatedDisk {
 /** The disk as one process sees it. `isAlive` is false after the process has ended. */
 class Mount implements Disk {
   isAlive = true
+  readonly openFiles = new Set<OpenFile>()
   readonly #disk: SimulatedDisk
 
   constructor(disk: SimulatedDisk) {
@@ -247,11 +253,11 @@ class Mount implements Disk {
       const { directory, name } = this.#disk.root.parentOf(path)
       if (directory.entries.has(name)) throw new DiskError('EEXIST', `${path} already exists`)
       this.#disk.requireInode(path)
-      const file = new FileNode()
-      this.#disk.journal.record([{ directory, name, node: file }])
-      return new OpenFile(this.#disk, this, path, file)
+      this.#disk.journal.record([{ directory, name, node: new FileNode() }])
     }
-    return new OpenFile(this.#disk, this, path, this.#disk.fileAt(path))
+    const file = new OpenFile(this.#disk, this, path, this.#disk.fileAt(path))
+    this.openFiles.add(file)
+    return file
   }
 
   async readFile(path: string): Promise<Uint8Array> {
@@ -407,6 +413,7 @@ class OpenFile implements DiskFile {
   async close(): Promise<void> {
     await this.#beginCall()
     this.#closed = true
+    this.#mount.openFiles.delete(this)
   }
 
   #writeWithinCapacity(offset: number, bytes: Uint8Array): void {
