@@ -398,7 +398,7 @@ export class RunningNode {
       enableMallocTrim(this.#config.stateDirectory)
     } catch (error) {
       this.#log.warn(
-        'cannot limit the cost of TLS handshakes, or watch the network interfaces; is the state directory mounted noexec?',
+        'cannot limit the cost of TLS handshakes, or watch the network interfaces; is the state directory full, or mounted noexec?',
         { cause: describeError(error) },
       )
     }

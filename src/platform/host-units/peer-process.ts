@@ -17,7 +17,7 @@ type GetSockOpt = (
 ) => number
 let getsockopt: GetSockOpt | undefined
 
-/** Returns the pid, or throws. The first call writes a temporary file to `codeDirectory`. */
+/** Returns the pid, or throws. See `loadKoffi` for `codeDirectory`. */
 export function peerProcessOf(codeDirectory: string, socket: net.Socket): number {
   getsockopt ??= loadKoffi(codeDirectory)
     .load(null)

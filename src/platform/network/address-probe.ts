@@ -36,7 +36,7 @@ interface SharedSocket {
   users: number
 }
 
-/** The first probe may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
+/** See `loadKoffi` for `codeDirectory`. */
 export function arpProbe(codeDirectory: string): AddressProbe {
   const limit = new ConcurrencyLimit(probesMax)
   /** The socket that new probes of each interface use. */

@@ -41,7 +41,7 @@ const ownMacs = (): readonly string[] => ethernetLinks().map(({ mac }) => mac)
 const linkTo = (address: string) =>
   ethernetLinks().find(({ subnet }) => isHostIn(subnet, parseIpv4(address) ?? unspecified))
 
-/** The first ARP packet may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
+/** See `loadKoffi` for `codeDirectory`. */
 export const kernelFloatingDevice = (codeDirectory: string): FloatingDevice => ({
   subnets: () => [...new Set(ethernetLinks().map(({ subnet }) => formatSubnet(subnet)))],
   watchSubnets: watchNetworkInterfaces,

@@ -60,8 +60,8 @@ function readList(onFailure?: () => void): Interfaces {
 }
 
 /**
- * Makes `networkInterfaces` cache its result. Writes a temporary file to `codeDirectory`. Throws if that directory is
- * mounted noexec, or if the kernel refuses the socket; `networkInterfaces` then works without a cache.
+ * Makes `networkInterfaces` cache its result. Throws like `loadKoffi`, or if the kernel refuses the socket;
+ * `networkInterfaces` then works without a cache.
  */
 export function cacheNetworkInterfaces(codeDirectory: string): void {
   cache ??= new InterfaceCache(codeDirectory)

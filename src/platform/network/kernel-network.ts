@@ -40,10 +40,7 @@ const settingsDirectory = '/proc/sys/net/ipv4/conf'
 /** The garbage collector would close a handle without a reference. */
 const handles: Koffi.node.PollHandle[] = []
 
-/**
- * `watch` may write a temporary file to `codeDirectory`. `engineRoot` is the path at which this process sees the
- * engine's `/` directory.
- */
+/** See `loadKoffi` for `codeDirectory`. `engineRoot` is the path at which this process sees the engine's `/`. */
 export const systemKernelNetwork = (codeDirectory: string, engineRoot = '/'): KernelNetwork => ({
   watch: (listener) => watch(codeDirectory, listener),
   restoreForwarding: (addresses) => restoreForwarding(addresses, engineRoot),

@@ -108,7 +108,7 @@ export class KernelOverlay implements OverlayDevice {
   })
   readonly #codeDirectory: string
 
-  /** The first reset may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
+  /** See `loadKoffi` for `codeDirectory`. */
   constructor(codeDirectory: string) {
     this.#codeDirectory = codeDirectory
   }

@@ -17,8 +17,8 @@ const startupUpdates = 45
 let trimMalloc = (_keptBytes: number): void => undefined
 
 /**
- * V8's compilers and collectors free megabytes, which glibc keeps until it is asked to return them. Writes a temporary
- * file to `codeDirectory`, and throws if that is mounted noexec.
+ * V8's compilers and collectors free megabytes, which glibc keeps until it is asked to return them. Throws like
+ * `loadKoffi`.
  */
 export function enableMallocTrim(codeDirectory: string): void {
   trimMalloc = loadKoffi(codeDirectory).load(null).func('int malloc_trim(size_t)')

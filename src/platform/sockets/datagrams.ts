@@ -70,7 +70,7 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * that does not answer ARP stay in the send buffer until the kernel gives up on the host, seconds later. With a single
  * socket, a few hundred responses to a machine that has disappeared would delay every broadcast queued behind them.
  *
- * Opening the first socket writes a temporary file to `codeDirectory`. That directory must not be mounted noexec.
+ * See `loadKoffi` for `codeDirectory`.
  */
 export function udpDatagrams(codeDirectory: string): Datagrams {
   let drain: DatagramDrain | undefined

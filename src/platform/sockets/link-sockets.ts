@@ -39,10 +39,7 @@ export class LinkSocketError extends Error {
   }
 }
 
-/**
- * Returns the descriptor of a bound socket. Throws a `LinkSocketError`. The first call loads koffi through
- * a temporary file in `codeDirectory`.
- */
+/** Returns the descriptor of a bound socket. Throws a `LinkSocketError`. See `loadKoffi` for `codeDirectory`. */
 export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions): number {
   const { device, address, port, shared, peer, sendBufferBytes } = options
   const library = loadSocketCalls(codeDirectory)

@@ -60,7 +60,7 @@ export function encodeSocketAddress(address: string, port: number): Uint8Array {
 
 let loaded: SocketCalls | undefined
 
-/** The first call loads the FFI library koffi through a temporary file in `codeDirectory`. */
+/** See `loadKoffi` for `codeDirectory`. */
 export function loadSocketCalls(codeDirectory: string): SocketCalls {
   if (loaded !== undefined) return loaded
   const koffi = loadKoffi(codeDirectory)

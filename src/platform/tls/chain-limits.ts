@@ -17,7 +17,7 @@ const SSL_CTRL_SET_MAX_CERT_LIST = 51
 
 let limit: ((sslContext: bigint) => void) | undefined
 
-/** Makes `limitPeerChain` work. Writes a temporary file to `codeDirectory`, and throws if that is mounted noexec. */
+/** Makes `limitPeerChain` work. Throws like `loadKoffi`. */
 export function enableChainLimits(codeDirectory: string): void {
   const library = loadKoffi(codeDirectory).load(null)
   const control = library.func('long SSL_CTX_ctrl(uintptr_t, int, long, void *)')
