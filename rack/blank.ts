@@ -70,9 +70,8 @@ export const diskFile = (serialFile: string): string =>
 
 /** Creates the machine's disk image as a sparse file, if it is missing. */
 async function createDisk(file: string, bytes: number): Promise<void> {
-  const handle = await open(file, 'a')
+  await using handle = await open(file, 'a')
   if ((await handle.stat()).size === 0) await handle.truncate(bytes)
-  await handle.close()
 }
 
 /**

@@ -33,7 +33,8 @@ async function openPool(initPid: number) {
   const pool = await open(`/proc/${initPid}/root${poolPath}`)
   // The host may have unmounted the pool just now.
   const parent = await orUndefined(stat(`/proc/${initPid}/root${poolPath}.img`))
-  if (parent !== undefined && (await pool.stat()).dev !== parent.dev) return pool
+  const own = await orUndefined(pool.stat())
+  if (parent !== undefined && own !== undefined && own.dev !== parent.dev) return pool
   await pool.close()
   return undefined
 }

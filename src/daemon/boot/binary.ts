@@ -1,7 +1,5 @@
 /** The `jangada` binary that this boot node serves to netbooting machines. */
-import { createReadStream } from 'node:fs'
 import path from 'node:path'
-import { Readable } from 'node:stream'
 import { describeError } from '../../base/errors.ts'
 import { filePath } from '../../node/assets/assets.ts'
 import type { FileWithDigest, NodeBinary } from '../../node/assets/image-copies.ts'
@@ -12,6 +10,7 @@ import {
   fileExists,
   makeDirectories,
   namesIn,
+  readRange,
   removePaths,
 } from '../../platform/files/file-tree.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -104,5 +103,5 @@ export async function compressAndPrune(
 
 const contentOf = async (file: string): Promise<FileWithDigest> => ({
   ...(await digestOfFile(file)),
-  open: ({ start, end }) => Readable.from(createReadStream(file, { start, end: end - 1 })),
+  open: ({ start, end }) => readRange(file, start, end),
 })

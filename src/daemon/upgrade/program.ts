@@ -6,7 +6,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmod, link, open, rename, rm, stat } from 'node:fs/promises'
-import { createReadStream } from 'node:fs'
 import path from 'node:path'
 import { parseJson } from '../../base/encoding/parse-json.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -21,6 +20,7 @@ import type {
   ProgramInfo,
   StoredProgram,
 } from '../../ports/host/program.ts'
+import { readRange } from '../../platform/files/file-tree.ts'
 import { ifMissing } from '../../platform/files/missing.ts'
 import { syncDirectory } from '../../platform/files/disk.ts'
 
@@ -88,7 +88,7 @@ export class InstalledProgram implements ProgramManager {
       digest.catch(() => this.#digests.delete(key))
     }
     const { sha256, size } = await digest
-    return { sha256, size, read: (start) => createReadStream(file, { start }) }
+    return { sha256, size, read: (start) => readRange(file, start, size) }
   }
 
   async stage(chunks: AsyncIterable<Uint8Array>, expected: ProgramFile): Promise<ProgramInfo> {

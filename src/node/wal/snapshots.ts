@@ -8,7 +8,7 @@ import { assert } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import type { Index } from '../../base/ids.ts'
 import type { SnapshotRef } from '../../core/raft/types.ts'
-import type { Disk } from '../../ports/files/disk.ts'
+import { type Disk, withFile } from '../../ports/files/disk.ts'
 import { damagedLogError, diskErrorOf, isDiskFailure } from './errors.ts'
 import type { WalIdentity } from './identity.ts'
 import type { WalPaths } from './paths.ts'
@@ -104,18 +104,17 @@ export class SnapshotFiles {
   }
 
   async #verify(path: string): Promise<SnapshotRef | undefined> {
-    const file = await this.#disk.open(path, { create: false })
     try {
-      const { snapshot, piecesOffset } = await readSnapshotHeader(file, this.#identity.clusterId)
-      if (this.#path(snapshot, suffix) !== path)
-        throw damagedLogError(path, 0, 'its name does not match its header')
-      for await (const _ of readPieces(file, piecesOffset));
-      return snapshot
+      return await withFile(this.#disk, path, { create: false }, async (file) => {
+        const { snapshot, piecesOffset } = await readSnapshotHeader(file, this.#identity.clusterId)
+        if (this.#path(snapshot, suffix) !== path)
+          throw damagedLogError(path, 0, 'its name does not match its header')
+        for await (const _ of readPieces(file, piecesOffset));
+        return snapshot
+      })
     } catch (error) {
       if (!isJangadaError(error, 'JGD_WAL_DAMAGED')) throw error
       return undefined
-    } finally {
-      await file.close()
     }
   }
 

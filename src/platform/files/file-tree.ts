@@ -174,6 +174,18 @@ export const readUserBytes = (file: string): Promise<Uint8Array | undefined> =>
     throw unreadableFileError(file, error)
   })
 
+/**
+ * The bytes from `start` up to, but not including, `end`. Unlike `createReadStream`, it opens the file only at the first
+ * read, so a caller that never reads has nothing to close.
+ */
+export async function* readRange(
+  file: string,
+  start: number,
+  end: number,
+): AsyncGenerator<Uint8Array> {
+  if (start < end) yield* createReadStream(file, { start, end: end - 1 })
+}
+
 async function* readChunks(file: string): AsyncGenerator<Uint8Array> {
   try {
     yield* createReadStream(file)

@@ -86,7 +86,7 @@ export async function directoriesIn(directory: string): Promise<string[]> {
   return entries.flatMap((each) => (each.isDirectory() && each.name[0] !== '.' ? each.name : []))
 }
 
-export async function withFile<T>(file: string, use: (handle: FileHandle) => Promise<T>) {
+export async function withHandle<T>(file: string, use: (handle: FileHandle) => Promise<T>) {
   const handle = await open(file)
   try {
     return await use(handle)
@@ -95,7 +95,7 @@ export async function withFile<T>(file: string, use: (handle: FileHandle) => Pro
   }
 }
 
-export const syncFile = (file: string): Promise<void> => withFile(file, (handle) => handle.sync())
+export const syncFile = (file: string): Promise<void> => withHandle(file, (handle) => handle.sync())
 
 export const makeDirectory = (directory: string): Promise<unknown> =>
   mkdir(directory, { recursive: true, mode: 0o700 })

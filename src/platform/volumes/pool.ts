@@ -8,7 +8,7 @@ import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { PoolFault } from '../../base/units/volume-policy.ts'
-import { Area, exists, makeDirectory, syncFile, withFile } from './area.ts'
+import { Area, exists, makeDirectory, syncFile, withHandle } from './area.ts'
 import { reserveOf, type Usage } from './reserve.ts'
 import { requireProgram, runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
@@ -214,7 +214,9 @@ export class Pool extends Area {
 }
 
 async function counterFileOf(image: string): Promise<string> {
-  const { buffer } = await withFile(image, (file) => file.read(Buffer.alloc(16), 0, 16, uuidOffset))
+  const { buffer } = await withHandle(image, (file) =>
+    file.read(Buffer.alloc(16), 0, 16, uuidOffset),
+  )
   const uuid = buffer.toString('hex').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
   return `/sys/fs/btrfs/${uuid}/allocation/data/bytes_may_use`
 }

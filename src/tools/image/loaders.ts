@@ -3,7 +3,7 @@
  * copy to its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so machines can boot with Secure Boot
  * enabled.
  */
-import { open, readFile, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
 import type { Architecture } from '../../base/machines/architecture.ts'
@@ -107,9 +107,8 @@ async function buildEfiPartition(
   architecture: Architecture,
 ): Promise<void> {
   const { uefi, grub } = loaderArchitectures[architecture]
-  const file = await open(image, 'w')
-  await file.truncate(efiPartitionBytes)
-  await file.close()
+  await writeFile(image, '')
+  await truncate(image, efiPartitionBytes)
   const options = {
     // mtools writes this time into the file system, instead of the current one.
     env: { SOURCE_DATE_EPOCH: String(firstFatDate), TZ: 'UTC' },

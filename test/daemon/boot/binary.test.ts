@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { setImmediate } from 'node:timers/promises'
+import { setImmediate, setTimeout } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
 import t from 'tap'
 import { clock, silentLog } from '../../node/api/fixture.ts'
@@ -27,6 +27,17 @@ t.test('the binary is compressed once for each release in use', async (t) => {
   t.equal(await read('cc', ['bb']), 'a newer binary')
   t.same(readdirSync(copies), ['bb.zst', 'cc.zst'], 'another node still runs the release bb')
   t.equal(readFileSync(binary, 'utf8'), 'a newer binary')
+})
+
+t.test('a download that is never read opens no file', async (t) => {
+  const directory = t.testdir({ binary: 'the binary' })
+  const binary = path.join(directory, 'binary')
+  const copies = path.join(directory, 'copies')
+  const { size, open } = await compressAndPrune(binary, copies, 'aa', [], neverAborted)
+  const chunks = open({ start: 0, end: size })
+  await setTimeout(50)
+  rmSync(copies, { recursive: true })
+  await t.rejects(Array.fromAsync(chunks), { code: 'ENOENT' })
 })
 
 t.test('a booting machine does not wait for the binary to be compressed', async (t) => {

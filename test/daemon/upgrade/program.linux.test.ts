@@ -1,6 +1,6 @@
 /** Shell scripts take the place of the binary. */
 import { createHash } from 'node:crypto'
-import { readFile, stat, symlink, writeFile } from 'node:fs/promises'
+import { readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import t, { type Test } from 'tap'
@@ -84,4 +84,13 @@ t.test('the previous binary is restored if the new one is not confirmed in time'
   await writeTrial(disk, { ...trial, state: 'confirmed' })
   await watchTrial(stateDirectory, file, 0)
   t.same(await readFile(file), next, 'a confirmed binary stays')
+})
+
+t.test('a binary is not opened until its bytes are read', async (t) => {
+  const { program, file } = await install(t)
+  const stored = await program.find(digestOf(old))
+  const chunks = stored!.read(0)
+  await setTimeout(50)
+  await rm(file)
+  await t.rejects(Array.fromAsync(chunks), { code: 'ENOENT' })
 })

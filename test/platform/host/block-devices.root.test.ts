@@ -134,8 +134,8 @@ t.test('a disk that is in use is not prepared', async (t) => {
 })
 
 /**
- * See findings/read-only-mount-damages-ext4.sh. A power cut always leaves an orphaned inode, because a running node
- * holds a deleted file open: the native library of the package koffi.
+ * See findings/read-only-mount-damages-ext4.sh. A power cut leaves an orphaned inode for each deleted file that
+ * was still open.
  */
 t.test(
   'a read-only mount after a power cut writes nothing, even if the disk has orphaned inodes',
