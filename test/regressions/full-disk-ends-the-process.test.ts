@@ -109,13 +109,16 @@ t.test('a file that some code forgets is closed, and the process goes on', async
     await disk.open('forgotten', { create: true })
     const { ino } = statSync(process.argv[1] + '/forgotten')
     const isFile = (fd) => statSync('/dev/fd/' + fd, { throwIfNoEntry: false })?.ino === ino
-    do {
+    const isOpen = () => readdirSync('/dev/fd').some(isFile)
+    for (let round = 0; round < 100 && isOpen(); round += 1) {
       gc()
       await pause(10)
-    } while (readdirSync('/dev/fd').some(isFile))
+    }
+    process.stdout.write(isOpen() ? 'open' : 'closed')
   `
   const args = ['--expose-gc', '--input-type=module', '--eval', script, t.testdir()]
-  const { stderr } = await promisify(execFile)(process.execPath, args, { timeout: 20_000 })
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, args)
+  t.equal(stdout, 'closed')
   t.match(stderr, 'forgotten', 'a warning names it')
   t.notMatch(stderr, /Warning: closed/)
 })
