@@ -1,15 +1,18 @@
 /** Tests that invariants detect violations. */
 import t from 'tap'
 import type { Member } from '../../src/node/replica/member/member.ts'
+import { SeededRandom } from '../support/random.ts'
 import { committedEntries } from './invariants/committed-entries.ts'
 import type { Invariant } from './invariants/invariant.ts'
 import { leases } from './invariants/leases.ts'
 import { logMatching } from './invariants/log-matching.ts'
 import { memberIds } from './invariants/member-ids.ts'
+import { checkOpenFiles } from './invariants/open-files.ts'
 import { placementRules } from './invariants/placement-rules.ts'
 import { stateOrdering } from './invariants/state-ordering.ts'
 import type { LeaseHolders } from './actors/lease-holders.ts'
 import type { SimulatedMachine } from './machine.ts'
+import { SimulatedDisk } from './ports/disk/disk.ts'
 import { RaftLogs } from './raft-logs.ts'
 import type { SimulatedCluster } from './cluster.ts'
 
@@ -189,4 +192,20 @@ t.test('`placement rules` allows old placements of moved units to end one by one
   }
   t.throws(deleteCache({}), { message: /cache.service is not on that machine/ })
   t.doesNotThrow(deleteCache({ moving: { untilMs: Number.MAX_SAFE_INTEGER } }))
+})
+
+t.test('a file that stays open is found, unless the node appends to it', async (t) => {
+  const disk = new SimulatedDisk(new SeededRandom(1))
+  const cluster = { machines: [{ name: 'm1', disk }] } as unknown as SimulatedCluster
+  const mount = disk.mount()
+  const open = (path: string) => mount.open(path, { create: true })
+  await mount.makeDirectory('wal/segments')
+  await open('wal/segments/1.log')
+  await open('wal/segments/2.log')
+  const inUse = await open('state.new')
+  await t.resolves(checkOpenFiles(cluster, () => Promise.all([inUse.close(), open('peers.new')])))
+  await t.rejects(
+    checkOpenFiles(cluster, async () => undefined),
+    { name: 'Violation', message: /peers\.new/ },
+  )
 })
