@@ -343,7 +343,14 @@ t.test('a text body that stops arriving is refused', async (t) => {
   t.match(await responseTo(t, { path: socketFile }, head), /^HTTP\/1\.1 408 /)
 })
 
-t.test('an idle exec terminal stays connected', async (t) => {
+t.test('streams that are silent for seconds', (t) => {
+  t.jobs = 2
+  t.test('an idle exec terminal stays connected', testIdleTerminal)
+  t.test('a slow stream that fails before its first byte returns its error code', testLateFailure)
+  t.end()
+})
+
+async function testIdleTerminal(t: Test): Promise<void> {
   const socketFile = socketPath(t)
   // The body deadline applies until the response begins, so it must not be too short.
   const limits = { bodyDeadlineMs: 2000 }
@@ -378,7 +385,33 @@ t.test('an idle exec terminal stays connected', async (t) => {
   const client = openHttpClient({ kind: 'socket', path: socketFile })
   const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
   t.match(await read(await response), { status: 200, text: /typed late/ })
-})
+}
+
+async function testLateFailure(t: Test): Promise<void> {
+  const socketFile = socketPath(t)
+  let fail: (error: Error) => void = () => undefined
+  const failed = new Promise<never>((_, reject) => {
+    fail = reject
+  })
+  failed.catch(() => undefined)
+  async function* unitExec(): ReturnType<ApiContext['unitExec']> {
+    yield await failed
+  }
+  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitExec })
+  await placeUnit(node)
+  const client = openHttpClient({ kind: 'socket', path: socketFile })
+  const body = {
+    kind: 'stream',
+    chunks: Readable.from(encodeExecJson('open', { command: ['ls'] })),
+  } as const
+  const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
+  // The API waits one second for the first output, then passes the stream to the HTTP server. The
+  // server sends no status before the first byte, so it can still send the error's status.
+  setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
+  const { status, text } = await read(await response)
+  t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
+  t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
+}
 
 t.test('the time limit for request bodies does not apply to responses', async (t) => {
   const metricsText = async (): Promise<string> => {
@@ -465,32 +498,6 @@ const placeUnit = async ({ ask, store }: Node): Promise<void> => {
   await ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
   store.put(placement('a.service', ids.n1))
 }
-
-t.test('a slow stream that fails before its first byte returns its error code', async (t) => {
-  const socketFile = socketPath(t)
-  let fail: (error: Error) => void = () => undefined
-  const failed = new Promise<never>((_, reject) => {
-    fail = reject
-  })
-  failed.catch(() => undefined)
-  async function* unitExec(): ReturnType<ApiContext['unitExec']> {
-    yield await failed
-  }
-  const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitExec })
-  await placeUnit(node)
-  const client = openHttpClient({ kind: 'socket', path: socketFile })
-  const body = {
-    kind: 'stream',
-    chunks: Readable.from(encodeExecJson('open', { command: ['ls'] })),
-  } as const
-  const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
-  // The API waits one second for the first output, then passes the stream to the HTTP server. The
-  // server sends no status before the first byte, so it can still send the error's status.
-  setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
-  const { status, text } = await read(await response)
-  t.match(JSON.parse(text), { error: { code: 'JGD_MACHINE_UNREACHABLE', message: 'n1 is off' } })
-  t.equal(status, errorCodes['JGD_MACHINE_UNREACHABLE'].status)
-})
 
 t.test('a stream ends when its reader disconnects', async (t) => {
   const socketFile = socketPath(t)
