@@ -74,7 +74,7 @@ import {
   type SecondClusterContext,
   secondClusterHandler,
 } from './leader/voters/second-cluster.ts'
-import { noQuorumError, notLeaderError } from './replica/errors.ts'
+import { memberNotRunningError, noQuorumError, notLeaderError } from './replica/errors.ts'
 import { transferLeadership } from './replica/member/leadership-transfer.ts'
 import {
   hasRunSinceBoot,
@@ -356,8 +356,13 @@ export class ClusterCore {
   #ownHandlers(): readonly Handler[] {
     const { clock } = this.#options
     const { isRestrictedWorker } = this
+    const requireStore = (): MemberStore => {
+      const { store, failure } = this.#replica
+      if (store === undefined) throw memberNotRunningError(this.address, failure)
+      return store
+    }
     return [
-      ...storeHandlers({ store: () => this.#replica.store, clock, isRestrictedWorker }),
+      ...storeHandlers({ requireStore, clock, isRestrictedWorker }),
       ...this.#replica.handlers(),
       ...this.relay.handlers(),
       ...this.reportRelay.handlers(),

@@ -21,11 +21,27 @@ export function isKeyRefusal(error: unknown): boolean {
 /** `cause` is the failure of one member, and undefined if none is known. */
 export function noMemberError(cause: unknown): JangadaError {
   const why = cause === undefined ? 'no member is known' : describeError(cause)
-  const hint = 'this machine was removed from the cluster. To join it again: jangada docs machines'
-  return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, {
-    cause,
-    ...(isKeyRefusal(cause) && { hint }),
-  })
+  const hintOfCause = isJangadaError(cause) ? cause.hint : undefined
+  const hint = isKeyRefusal(cause)
+    ? 'this machine was removed from the cluster. To join it again: jangada docs machines'
+    : hintOfCause
+  return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, { cause, hint })
+}
+
+/** Why a machine's member has stopped or could not start, and what an operator can do about it. */
+export interface MemberFailure {
+  readonly reason: string
+  readonly hint?: string | undefined
+}
+
+/** The answer of the machine at `address` to a call that only a running member can serve. */
+export function memberNotRunningError(address: string, failure?: MemberFailure): JangadaError {
+  const message =
+    failure === undefined
+      ? `no member runs on ${address}`
+      : `the member on ${address} has stopped: ${failure.reason}`
+  const hint = failure?.hint ?? 'if this lasts, read "journalctl -u jangada" on that machine'
+  return new JangadaError('JGD_UNREACHABLE', message, { hint })
 }
 
 export const notLeaderError = (): JangadaError =>

@@ -31,7 +31,7 @@ import type { HandshakeResult } from '../wire/handshake.ts'
 import { RaftTransport } from '../wire/raft-transport.ts'
 import type { ConsensusGate } from './consensus-gate.ts'
 import type { KnownMember } from './member-directory.ts'
-import type { FailureKind } from './errors.ts'
+import type { FailureKind, MemberFailure } from './errors.ts'
 import { StoppedMemberClaim } from './stopped-member-claim.ts'
 import { asideHint, setLogAside, walDirectory } from './log/directory.ts'
 import { Member } from './member/member.ts'
@@ -94,14 +94,20 @@ export const prepareMemberCall = defineCall({
   timeoutMs: 120_000,
 })
 
+interface RunningMember {
+  readonly store: MemberStore
+  readonly transport: RaftTransport
+}
+
 export class LocalReplica {
   readonly #options: LocalReplicaOptions
-  #current: { readonly store: MemberStore; readonly transport: RaftTransport } | undefined
+  #current: RunningMember | undefined
   /**
    * Keeps reporting the id of this machine's member to the leader while the member is not running but its log
    * is intact. Otherwise the leader would create a new member here.
    */
   readonly #claim: StoppedMemberClaim
+  #failure: MemberFailure | undefined
   /** Runs one change of the replica at a time, because a change may set the log aside while another one is using it. */
   readonly #runExclusive = serialQueue()
   /** All members with a lower id have been removed (`leader/voters/second-cluster.ts`). */
@@ -118,6 +124,11 @@ export class LocalReplica {
 
   get store(): MemberStore | undefined {
     return this.#current?.store
+  }
+
+  /** Why this process has no running member, if one has failed or could not start. */
+  get failure(): MemberFailure | undefined {
+    return this.#failure
   }
 
   get memberId(): MemberId {
@@ -180,10 +191,13 @@ export class LocalReplica {
       // The log is kept if a newer binary wrote it, or if this binary has a bug, because every member then fails
       // in the same way.
       const isUnusable = makesLogUnusable(error)
+      const reason = describeError(error)
+      const hint = isUnusable ? asideHint : error.hint
+      this.#failure = { reason, hint }
       log.error('this machine continues without its member', {
-        cause: describeError(error),
+        cause: reason,
         code: error.code,
-        next: isUnusable ? asideHint : error.hint,
+        next: hint,
       })
       if (isUnusable) await this.#setAside()
     }
@@ -233,6 +247,7 @@ export class LocalReplica {
     this.#options.log.warn('this machine is no longer a member: the cluster went on without it', {
       member: id,
     })
+    this.#failure = undefined
     await this.#close()
     await this.#setAside()
     return true
@@ -339,9 +354,16 @@ export class LocalReplica {
     })
     const { leaderLeases } = this.#options
     const memberStore = new MemberStore({ member, connections, clock, entropy, leaderLeases })
-    this.#current = { store: memberStore, transport }
+    this.#run({ store: memberStore, transport })
+  }
+
+  #run(running: RunningMember): void {
+    const { member } = running.store
+    this.#current = running
+    this.#failure = undefined
     this.#claim.end()
-    log.info('this machine is a member', { member: id, index: store.appliedIndex })
+    const fields = { member: member.id, index: member.store.appliedIndex }
+    this.#options.log.info('this machine is a member', fields)
     member.start()
     this.#firstStart.resolve()
   }
@@ -354,6 +376,7 @@ export class LocalReplica {
   async #fail(reason: string, failureKind: FailureKind): Promise<void> {
     const current = this.#current
     this.#current = undefined
+    this.#failure = { reason }
     current?.transport.close()
     if (failureKind === 'state') {
       if (current !== undefined) this.#claim.begin(current.store.member.id)

@@ -48,25 +48,20 @@ const leaderCheckMs = 1000
 const budgetsMax = 60_000
 
 export interface StoreHandlersOptions {
-  /** Undefined while this machine is not a member. */
-  readonly store: () => MemberStore | undefined
+  /** Throws JGD_UNREACHABLE while no member runs on this machine. */
+  readonly requireStore: () => MemberStore
   readonly clock: Clock
   /** A restricted worker may only read and write what `core/records/worker-access.ts` allows. */
   readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
 }
 
 export function storeHandlers({
-  store,
+  requireStore,
   clock,
   isRestrictedWorker,
 }: StoreHandlersOptions): readonly Handler[] {
   const workerWrites = new WorkerWrites(clock)
   const watchesOf = memoize((local: MemberStore) => new ServedWatches(local, clock))
-  const requireStore = (): MemberStore => {
-    const local = store()
-    if (local !== undefined) return local
-    throw new JangadaError('JGD_UNREACHABLE', 'this machine is not a member')
-  }
   return [
     handle(proposeCall, async ({ command: bytes, isContinuation }, { peer }) => {
       const proposed = decodeProposal(bytes)

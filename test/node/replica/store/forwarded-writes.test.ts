@@ -59,7 +59,11 @@ t.test(
       }
       const own = { proposeHere } as unknown as MemberStore
       const command = encodeCommand(transaction([put('a')]))
-      const handlers = storeHandlers({ store: () => own, clock, isRestrictedWorker: () => false })
+      const handlers = storeHandlers({
+        requireStore: () => own,
+        clock,
+        isRestrictedWorker: () => false,
+      })
       return callsTo(handlers).call(proposeCall, { command })
     }
     await t.rejects(ask(new Error('a bug in Jangada')), { code: 'JGD_OUTCOME_UNKNOWN' })
