@@ -42,15 +42,16 @@ mount -t devtmpfs devtmpfs /dev
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
 argument() { tr ' ' '\\n' </proc/cmdline | sed -n "s/^$1=//p"; }
+# The kernel's log reaches the console before the power is off. A line that was written to the terminal may not.
+report() { echo "<2>test: $1" >/dev/kmsg; poweroff -f; }
 check() {
   digest=$(sha256sum <"$1")
-  [ "\${digest%% *}" = "$(argument "$2")" ] || { echo "test: $1 is damaged"; poweroff -f; }
+  [ "\${digest%% *}" = "$(argument "$2")" ] || report "$1 is damaged"
 }
 if [ -e /local ]; then
   check /local/root.squashfs jangada.sha256
   check /local/jangada jangada.binary_sha256
-  echo "test: started $(argument version) from slot $(argument jangada.slot)"
-  poweroff -f
+  report "started $(argument version) from slot $(argument jangada.slot)"
 fi
 while read -r module; do insmod "/modules/$module"; done </modules/order
 until [ -b /dev/vda3 ]; do sleep 0.1; done
@@ -187,6 +188,8 @@ async function storeUntilPowerCut(
     }
   }
   await cut
+  // An interrupted write counts too. Otherwise, once the computer has slowed down, no cut would hit the end of a write.
+  longestWriteMs = Math.max(longestWriteMs, performance.now() - startedMs)
   return progress
 }
 
