@@ -1,5 +1,5 @@
 /** Connects each part of a node to the ports and to the other parts. `node.ts` lists the parts, and starts them. */
-import { isJangadaError, JangadaError } from '../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import { Agent } from './agent/agent.ts'
 import { probeEngineCall } from './agent/engine/probe-call.ts'
@@ -195,7 +195,12 @@ export async function openApi(context: PartContext, parts: Parts, agent: Agent):
   const apiContext = createApiContext(context, parts, agent)
   const { boot } = parts
   if (boot === undefined) return await context.openApi(apiContext)
-  await boot.assets.prepare()
+  await boot.assets.prepare().catch((error: unknown) => {
+    // The node must start on a full or read-only disk too.
+    context.log.warn('cannot prepare the directory of system images', {
+      cause: describeError(error),
+    })
+  })
   return context.openApi({
     ...apiContext,
     bootFiles: boot.images,

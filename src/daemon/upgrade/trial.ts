@@ -60,10 +60,13 @@ export async function resumeTrialWatch(
   const disk = directoryDisk(stateDirectory)
   const trial = await readTrial(disk)
   if (trial?.state !== 'trial' || trial.bootId === bootId) return
-  // Record the boot id, so that another restart of the node does not start a second watchdog.
-  await writeTrial(disk, { ...trial, bootId })
-  // A netbooted machine has no previous binary after a reboot, but its node must start anyway.
-  await startRollbackWatchdog(file, stateDirectory).catch(() => undefined)
+  try {
+    // Record the boot id, so that another restart of the node does not start a second watchdog.
+    await writeTrial(disk, { ...trial, bootId })
+    await startRollbackWatchdog(file, stateDirectory)
+  } catch {
+    // The disk may be full, and a netbooted machine has no previous binary after a reboot. The node must start anyway.
+  }
 }
 
 /** Kills the node processes that run `binary`. The service manager restarts them with the previous binary. */

@@ -65,7 +65,6 @@ export class Assets {
   /** Serializes the changes of the image records. */
   readonly #changeRecords = serialQueue()
 
-  /** Call `prepare` before the first import. */
   constructor(environment: AssetsEnvironment) {
     this.#environment = environment
     this.files = new BlobFiles(environment.disk, filesDirectory, environment.newSha256)
@@ -179,8 +178,9 @@ export class Assets {
     })
   }
 
-  #writeRecord(image: StoredImage): Promise<void> {
-    return replaceFile(this.#environment.disk, recordPath(image.manifest.name), encodeRecord(image))
+  async #writeRecord(image: StoredImage): Promise<void> {
+    await this.prepare()
+    await replaceFile(this.#environment.disk, recordPath(image.manifest.name), encodeRecord(image))
   }
 
   /** The size of a stored file, or undefined when this node does not have it. */

@@ -6,7 +6,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import { type HardwareFacts, mayOwnDisk } from '../../base/machines/identity.ts'
 import { uuidOfMachineId } from '../../core/trust/machine-id.ts'
-import { type Disk, replaceFile } from '../../ports/files/disk.ts'
+import { type Disk, DiskError, replaceFile } from '../../ports/files/disk.ts'
 
 const hardwarePath = 'hardware.json'
 const macsMax = 64
@@ -39,7 +39,13 @@ export async function checkAndRecordHardware(
 ): Promise<void> {
   const recorded = await checkHardware(disk, machineId, current)
   const merged = mergeHardware(current, recorded)
-  if (JSON.stringify(recorded) !== JSON.stringify(merged)) await writeHardware(disk, merged)
+  if (JSON.stringify(recorded) === JSON.stringify(merged)) return
+  try {
+    await writeHardware(disk, merged)
+  } catch (error) {
+    // A node must start on a full or read-only disk. A later start records the hardware.
+    if (!(error instanceof DiskError)) throw error
+  }
 }
 
 /** Resolves to the recorded hardware, if there is any. Rejects like `checkAndRecordHardware`. Writes nothing. */

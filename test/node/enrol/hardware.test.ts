@@ -6,6 +6,8 @@ import {
   checkHardware,
 } from '../../../src/node/enrol/hardware.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
+import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
+import { SeededRandom } from '../../support/random.ts'
 
 const id = machineId('4f1c5bd20f3a4b529d7e1c2b3a4d5e6f')
 const ownHardware = {
@@ -34,6 +36,15 @@ t.test('the network card and the mainboard may be replaced one after the other',
   await checkAndRecordHardware(disk, id, { ...ownHardware, macs: otherHardware.macs })
   await checkAndRecordHardware(disk, id, otherHardware)
   t.pass('the new card and then the new board were accepted')
+})
+
+t.test('a full disk does not keep a machine with a new card from starting', async (t) => {
+  const simulated = new SimulatedDisk(new SeededRandom(1))
+  const disk = simulated.mount()
+  await checkAndRecordHardware(disk, id, ownHardware)
+  simulated.capacityBytes = 0
+  await t.resolves(checkAndRecordHardware(disk, id, { ...ownHardware, macs: otherHardware.macs }))
+  await t.rejects(checkAndRecordHardware(disk, id, otherHardware), { code: 'JGD_OTHER_HARDWARE' })
 })
 
 t.test('a card that is missing at one start is still known at the next', async (t) => {
