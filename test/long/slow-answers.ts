@@ -1,5 +1,5 @@
 /**
- * Runs all seeds of test/sim/slow-answers.sim.test.ts. A seed takes four seconds on one core.
+ * Runs all seeds of test/sim/slow-answers.sim.test.ts.
  *
  *     npm run test:long -- slow-answers
  */

@@ -16,8 +16,8 @@ const seedsMin = isLong ? Infinity : 20
 const repeatedSeeds = isLong ? 10 : 1
 const runners = [runnerInThisProcess(), startRunner()]
 t.teardown(() => Promise.all(runners.map((runner) => runner.stop())))
-/** Allows for slow computers, on which a seed takes ten seconds. */
-t.setTimeout(1_800_000)
+/** Allows for slow computers, on which a seed takes 20 s when they are idle, and over twice that when they are busy. */
+t.setTimeout(isLong ? 7_200_000 : 1_800_000)
 
 const totals = new Totals()
 const results = new Map<SeedRunner, SeedResult[]>(runners.map((runner) => [runner, []]))
