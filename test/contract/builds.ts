@@ -7,9 +7,11 @@ import Docker from 'dockerode'
 import type { Test } from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
 import { dockerfileEntry } from '../../src/base/units/blobs.ts'
+import { systemClock } from '../../src/platform/clock.ts'
 import { dockerArchives } from '../../src/platform/docker/archives.ts'
 import { DockerConnection } from '../../src/platform/docker/connection.ts'
 import { projectFiles } from '../../src/platform/files/project-files.ts'
+import { until } from '../../rack/until.ts'
 import { type TarEntry, tarOf } from '../platform/files/tar-archives.ts'
 
 /** With containerd's image store, BuildKit first asks the registry. This one refuses at once, while a rack's DNS is silent. */
@@ -98,10 +100,12 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
 
 async function prunesCache(t: Test, socketPath: string): Promise<void> {
   const docker = new Docker({ socketPath })
-  const cacheBytes = async (): Promise<number> => {
-    const { BuildCache } = (await docker.df()) as { BuildCache: { Size: number }[] | null }
-    return (BuildCache ?? []).reduce((sum, { Size }) => sum + Size, 0)
-  }
+  // With containerd's image store, Docker 28.5 answers 404 if a snapshot of the cache is removed while it counts.
+  const cacheBytes = (): Promise<number> =>
+    until(systemClock(), { what: 'the engine counts its cache', timeoutMs: 30_000 }, async () => {
+      const { BuildCache } = (await docker.df()) as { BuildCache: { Size: number }[] | null }
+      return (BuildCache ?? []).reduce((sum, { Size }) => sum + Size, 0)
+    })
   const before = await cacheBytes()
   await archivesOf(socketPath).pruneBuildCache(2 * before)
   t.ok((await cacheBytes()) > before / 2, 'a cache within its limit stays')
