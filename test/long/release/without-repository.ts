@@ -3,7 +3,7 @@
  * runs as a single-node cluster and then becomes a boot node. Finally a blank machine joins it. Both are virtual
  * machines on a separate LAN. The blank machine has no disk and boots over the network.
  *
- *     npm run test:long -- without-repository      (as root; ten minutes on an idle computer)
+ *     npm run test:long -- without-repository      (as root; 10 to 35 minutes on an idle computer)
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -36,7 +36,7 @@ const image = path.join(repository, 'dist', imageName)
 const media = (name: string): string => path.join(mediaDirectory, name)
 
 /** The time limits are long, because an emulated processor is ten to twenty times slower than a real one. */
-const testMsMax = 29 * 60_000
+const testMsMax = 60 * 60_000
 const buildMsMax = 10 * 60_000
 const unitsMsMax = 600_000
 const importMsMax = 240_000
