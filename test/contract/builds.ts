@@ -100,7 +100,7 @@ export async function buildsImages(t: Test, socketPath: string): Promise<void> {
 
 async function prunesCache(t: Test, socketPath: string): Promise<void> {
   const docker = new Docker({ socketPath })
-  // With containerd's image store, Docker 28.5 answers 404 if a snapshot of the cache is removed while it counts.
+  // With containerd's image store, Docker 28.5 once answered 404 for a snapshot, probably one that it was removing.
   const cacheBytes = (): Promise<number> =>
     until(systemClock(), { what: 'the engine counts its cache', timeoutMs: 30_000 }, async () => {
       const { BuildCache } = (await docker.df()) as { BuildCache: { Size: number }[] | null }

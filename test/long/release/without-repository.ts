@@ -3,7 +3,7 @@
  * runs as a single-node cluster and then becomes a boot node. Finally a blank machine joins it. Both are virtual
  * machines on a separate LAN. The blank machine has no disk and boots over the network.
  *
- *     npm run test:long -- without-repository      (as root; 10 to 35 minutes on an idle computer)
+ *     npm run test:long -- without-repository      (as root; ten minutes on an idle computer, over 25 on a slow one)
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
