@@ -2,7 +2,7 @@
  * A *story* types the commands of a page into a shell, in order, as a reader would. It adds only what the page takes
  * for granted: a running unit, the value of a placeholder, the answer to a prompt.
  */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import {
   cpSync,
@@ -148,9 +148,20 @@ async function runScript(
 
 /** Runs a program outside the rack. Only here does it inherit the user's environment, which npm and apt may need. */
 async function runOnComputer([program = '', ...args]: readonly string[], timeoutMs: number) {
-  const child = spawn(program, args, { stdio: 'ignore', timeout: timeLimit(timeoutMs) })
-  await once(child, 'exit')
-  return { code: child.exitCode ?? 1, timedOut: child.killed }
+  const child = spawn(program, args, { stdio: 'ignore' })
+  let timedOut = false
+  const timer = setTimeout(() => {
+    timedOut = true
+    // A shell that is ended alone leaves its command running.
+    spawnSync('kill', withDescendants(String(child.pid)))
+  }, timeLimit(timeoutMs))
+  await once(child, 'exit').finally(() => clearTimeout(timer))
+  return { code: child.exitCode ?? 1, timedOut }
+}
+
+function withDescendants(pid: string): string[] {
+  const children = spawnSync('pgrep', ['--parent', pid], { encoding: 'utf8' }).stdout.match(/\d+/g)
+  return [pid, ...(children ?? []).flatMap(withDescendants)]
 }
 
 export const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`

@@ -33,6 +33,8 @@ import { prepareS3, prepareSftp } from '../support/backup-servers.ts'
 
 const commandMsMax = 900_000
 const shortCommandMsMax = 60_000
+/** A release includes the system image of the other architecture, whose packages are installed under emulation. */
+const releaseMsMax = 3_000_000
 const partMsMax = 3_600_000
 
 async function runStories(
@@ -249,7 +251,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   demo: (t) => onDefaultRack(t, longStories.demo),
   start: (t) => onDefaultRack(t, longStories.start),
   npm: (t) => onDefaultRack(t, longStories.npmScripts),
-  release: (t) => runStories(t, longStories.release),
+  release: (t) => runStories(t, longStories.release, undefined, releaseMsMax),
   packages,
   machines,
   disks,
