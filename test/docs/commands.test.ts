@@ -2,7 +2,10 @@
  * Every command in the documentation is tested: either a *story* (a test that runs the commands of a page) runs it, or
  * the command itself runs tests, such as `npm test`.
  */
+import { execFileSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
+import { open } from 'node:fs/promises'
+import path from 'node:path'
 import t from 'tap'
 import { removeCommand } from '../../scripts/container/arguments.mjs'
 import { documentedCommands } from '../etcd/compare.ts'
@@ -19,7 +22,7 @@ import {
 } from './pages.ts'
 import { parseJangada } from './parse.ts'
 import { quickStories } from './quick-stories.ts'
-import { commandsOf, keyOf, type Story } from './story.ts'
+import { commandsOf, keyOf, runOnComputer, type Story } from './story.ts'
 
 const pages = userPages.map(readPage)
 const commands = pages.flatMap((page) => page.commands)
@@ -241,4 +244,17 @@ t.test('a command is exempt from stories only if it runs tests or benchmarks', a
     page.commands.filter(isTestOrBenchmark).map(({ text }) => text),
     tests,
   )
+})
+
+t.test('a late command ends with the processes that it has started', async (t) => {
+  const fifo = path.join(t.testdir(), 'fifo')
+  execFileSync('mkfifo', [fifo])
+  const deadline = new AbortController()
+  const script = '(sleep 3600 >"$0"; true); true'
+  const result = runOnComputer(['bash', '-c', script, fifo], deadline.signal)
+  // A FIFO opens when its writer has started, and ends when the writer has.
+  await using reader = await open(fifo)
+  deadline.abort()
+  t.same(await result, { code: 1, timedOut: true })
+  t.equal(await reader.readFile('utf8'), '')
 })

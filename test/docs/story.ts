@@ -3,7 +3,7 @@
  * for granted: a running unit, the value of a placeholder, the answer to a prompt.
  */
 import { spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
+import { addAbortListener, once } from 'node:events'
 import {
   cpSync,
   existsSync,
@@ -133,12 +133,13 @@ async function runScript(
   page: string,
   place: string,
   script: string,
+  testEnd: AbortSignal,
 ): Promise<Result> {
   const state = `${prepareDirectory(page)}.${place}`
   const argv = ['bash', '-c', sessionScript, 'bash', state, script]
   const { timeoutMs } = stage
   const { code, timedOut } = await (place === 'computer'
-    ? runOnComputer(argv, timeoutMs)
+    ? runOnComputer(argv, AbortSignal.any([testEnd, AbortSignal.timeout(timeLimit(timeoutMs))]))
     : (await stage.rack()).exec(place, argv, { timeoutMs }))
   const output = readFileSync(`${state}.output`, 'utf8')
   // Remove the file, so that a command in the background cannot write into the output of the next script.
@@ -146,21 +147,22 @@ async function runScript(
   return { code, timedOut, output }
 }
 
-/** Runs a program outside the rack. Only here does it inherit the user's environment, which npm and apt may need. */
-async function runOnComputer([program = '', ...args]: readonly string[], timeoutMs: number) {
+/**
+ * Runs a program outside the rack. Only here does it inherit the user's environment, which npm and apt may need.
+ * `deadline` ends it with all its descendants, because a shell that is ended alone leaves its command running.
+ */
+export async function runOnComputer(
+  [program = '', ...args]: readonly string[],
+  deadline: AbortSignal,
+): Promise<Pick<RunResult, 'code' | 'timedOut'>> {
   const child = spawn(program, args, { stdio: 'ignore' })
-  let timedOut = false
-  const timer = setTimeout(() => {
-    timedOut = true
-    // A shell that is ended alone leaves its command running.
-    spawnSync('kill', withDescendants(String(child.pid)))
-  }, timeLimit(timeoutMs))
-  await once(child, 'exit').finally(() => clearTimeout(timer))
-  return { code: child.exitCode ?? 1, timedOut }
+  using _ = addAbortListener(deadline, () => spawnSync('kill', withDescendants(String(child.pid))))
+  await once(child, 'exit')
+  return { code: child.exitCode ?? 1, timedOut: deadline.aborted }
 }
 
 function withDescendants(pid: string): string[] {
-  const children = spawnSync('pgrep', ['--parent', pid], { encoding: 'utf8' }).stdout.match(/\d+/g)
+  const children = spawnSync('pgrep', ['-P', pid], { encoding: 'utf8' }).stdout.match(/\d+/g)
   return [pid, ...(children ?? []).flatMap(withDescendants)]
 }
 
@@ -207,9 +209,12 @@ function mismatchOf(command: Command, step: Step, result: Result): string | unde
 /** Makes an assertion for each command. Rejects if a script of the story itself fails. */
 export async function runStory(t: Test, stage: StoryEnvironment, story: Story): Promise<void> {
   const { page, on = 'n1', steps = {} } = story
+  // The time limit of the whole test can pass before that of its command.
+  const testEnd = new AbortController()
+  t.teardown(() => testEnd.abort())
   async function mustRun(place: string, script: string | undefined): Promise<void> {
     if (script === undefined) return
-    const { code, output } = await runScript(stage, page, place, script)
+    const { code, output } = await runScript(stage, page, place, script, testEnd.signal)
     if (code !== 0) throw new Error(`${page}: ${script}\nexited with ${code}:\n${output}`)
   }
   await mustRun(on, story.prepare)
@@ -221,7 +226,7 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
     const [shown = ''] = command.text.split(/ +# |\n/)
     let failure: string | undefined
     const attempt = async (): Promise<true | undefined> => {
-      const result = await runScript(stage, page, place, scriptOf(command, step))
+      const result = await runScript(stage, page, place, scriptOf(command, step), testEnd.signal)
       stage.onCommand?.(place, shown, result.output)
       if (step.saves) writeFileSync(path.join(directoryOf(page), step.saves), result.output)
       const mismatch = mismatchOf(command, step, result)
