@@ -269,6 +269,8 @@ async function readNextInTime<T>(
   }, remainingMs)
   try {
     return await Promise.race([chunks.next(), timedOut])
+  } catch (error) {
+    throw toJangadaError(error, request)
   } finally {
     clearTimeout(timer)
   }
@@ -335,8 +337,11 @@ function streamOf(
   return undefined
 }
 
-/** Converts fastify's own errors to Jangada error codes. */
-function toJangadaError(error: unknown, { url, routeOptions }: FastifyRequest): unknown {
+/** Converts the errors of fastify and of the request's connection to Jangada error codes. */
+function toJangadaError(error: unknown, { url, routeOptions, raw }: FastifyRequest): unknown {
+  if (error === raw.errored) {
+    return new JangadaError('JGD_BAD_REQUEST', 'the connection ended before the body had arrived')
+  }
   const { code, statusCode, message } = error as Partial<FastifyError>
   switch (code) {
     case 'FST_ERR_BAD_URL':

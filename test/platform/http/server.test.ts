@@ -19,6 +19,7 @@ import type { OutputLine } from '../../../src/base/logs/output-lines.ts'
 import { handleStreaming } from '../../../src/node/wire/handlers.ts'
 import { callsTo } from '../../support/calls.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
+import type { RouteGroup } from '../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { ApiForwarder, forwardCall } from '../../../src/node/api/forward.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
@@ -341,6 +342,40 @@ t.test('a text body that stops arriving is refused', async (t) => {
   await serve(t, () => ({ kind: 'socket', path: socketFile }), {}, { bodyDeadlineMs: 50 })
   const head = 'PUT /fleet/v1/units/a.service HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{'
   t.match(await responseTo(t, { path: socketFile }, head), /^HTTP\/1\.1 408 /)
+})
+
+t.test('a client that leaves in the middle of its body is no error of the node', async (t) => {
+  const socketFile = socketPath(t)
+  const errors: string[] = []
+  const node = await makeNode({ log: { ...silentLog, error: (message) => errors.push(message) } })
+  let failed = Promise.withResolvers<number>()
+  const groups = node.api.groups.map((group): RouteGroup => ({
+    ...group,
+    toErrorBody: (error, request, reply) => {
+      failed.resolve(isJangadaError(error) ? error.status : 500)
+      return group.toErrorBody(error, request, reply)
+    },
+  }))
+  const address = { kind: 'socket', path: socketFile } as const
+  const listener = await openListener({ ...node.api, groups }, address, silentLog)
+  t.teardown(() => listener.close())
+  for (const [url, type] of [
+    ['/v1/units/a.service', 'application/json'],
+    ['/v1/kv?key=a', 'application/octet-stream'],
+    ['/fleet/v1/units/a.service', 'text/plain'],
+  ]) {
+    failed = Promise.withResolvers()
+    const socket = connect(address)
+    const headers = `host: x\r\ncontent-type: ${type}\r\ncontent-length: 100\r\nexpect: 100-continue`
+    socket.write(`PUT ${url} HTTP/1.1\r\n${headers}\r\n\r\n{`)
+    await once(socket, 'data')
+    socket.destroy()
+    t.equal(await failed.promise, 400, url)
+  }
+  t.same(errors, [])
+  await node.context.audit.close()
+  const audited = await node.context.audit.read({ limit: 10 })
+  t.match(audited, [{ url: '/v1/kv?key=a', result: 'JGD_BAD_REQUEST' }])
 })
 
 t.test('streams that are silent for seconds', (t) => {
