@@ -363,7 +363,7 @@ t.test('a client that leaves in the middle of its body is no error of the node',
     ['/v1/units/a.service', 'application/json'],
     ['/v1/kv?key=a', 'application/octet-stream'],
     ['/fleet/v1/units/a.service', 'text/plain'],
-  ]) {
+  ] as const) {
     failed = Promise.withResolvers()
     const socket = connect(address)
     const headers = `host: x\r\ncontent-type: ${type}\r\ncontent-length: 100\r\nexpect: 100-continue`
