@@ -1,7 +1,10 @@
 /** What a real engine builds from the archives that the command packs. */
 import { createHash, randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { chmodSync, writeFileSync } from 'node:fs'
+import { type IncomingMessage, request } from 'node:http'
 import path from 'node:path'
+import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import Docker from 'dockerode'
 import type { Test } from 'tap'
@@ -9,6 +12,7 @@ import { JangadaError } from '../../src/base/errors.ts'
 import { dockerfileEntry } from '../../src/base/units/blobs.ts'
 import { systemClock } from '../../src/platform/clock.ts'
 import { dockerArchives } from '../../src/platform/docker/archives.ts'
+import { withBuildSession } from '../../src/platform/docker/buildkit-session.ts'
 import { DockerConnection } from '../../src/platform/docker/connection.ts'
 import { projectFiles } from '../../src/platform/files/project-files.ts'
 import { until } from '../../rack/until.ts'
@@ -113,6 +117,23 @@ async function prunesCache(t: Test, socketPath: string): Promise<void> {
   t.ok((await cacheBytes()) < before / 2, 'a larger one shrinks')
 }
 
+/** Builds on the engine, and then fails with `message`. The engine's own message depends on a race. */
+function buildEndingWith(
+  message: string,
+  socketPath: string,
+  archive: AsyncIterable<Uint8Array>,
+): Promise<string[]> {
+  const build = async function* (session: string): AsyncGenerator<string> {
+    const route = `/build?version=2&remote=client-session&session=${session}`
+    const sent = request({ socketPath, method: 'POST', path: route }).end()
+    const [response] = (await once(sent, 'response')) as [IncomingMessage]
+    yield await text(response)
+    throw new JangadaError('JGD_BUILD_FAILED', message)
+  }
+  const connection = new DockerConnection({ socketPath })
+  return Array.fromAsync(withBuildSession(connection, archive, new AbortController().signal, build))
+}
+
 async function failsToBuild(
   t: Test,
   socketPath: string,
@@ -138,6 +159,17 @@ async function failsToBuild(
   await t.rejects(buildFiles(dockerfile, { name: 'pipe', type: 'fifo' }), failed)
   const tooLong = { name: 'a'.repeat(300), text: 'a' }
   await t.rejects(buildFiles(dockerfile, tooLong), { ...failed, message: /too long/ })
+  const unstorable = repeatable(() => tarOf(dockerfile, tooLong))
+  await t.rejects(
+    buildEndingWith('walker is closed: context canceled', socketPath, unstorable),
+    { ...failed, message: /too long/ },
+    'the cause is named even if BuildKit reports only its effect',
+  )
+  await t.rejects(
+    buildEndingWith('another stage has failed', socketPath, unstorable),
+    { ...failed, message: 'another stage has failed' },
+    'any other error of the build stays',
+  )
 
   const abort = new AbortController()
   let reads = 0

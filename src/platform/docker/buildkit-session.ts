@@ -53,6 +53,13 @@ interface ContextFile {
 
 type Files = AsyncIterable<ContextFile>
 
+/** BuildKit cannot store a file, for example on a full disk. The message is BuildKit's. */
+class StoreError extends JangadaError {
+  constructor(message: string) {
+    super('JGD_BUILD_FAILED', message)
+  }
+}
+
 /**
  * Runs `build` with the id of a session, in which the Dockerfile is named `Dockerfile`. `archive` is as in
  * `ImageArchives.build`. Throws the errors of `archive`, else those of `build`, else JGD_BUILD_FAILED for a malformed archive.
@@ -66,14 +73,19 @@ export async function* withBuildSession<Line, Result>(
   const failure = new AbortController()
   const readFiles = (): Files => filesOf(reportingErrors(archive, failure))
   let socket: Duplex | undefined
+  let storeError: StoreError | undefined
   try {
     const dockerfile = await readDockerfile(readFiles(), signal)
     const id = randomUUID()
     socket = addAbortSignal(signal, await connect(connection, id, signal))
-    serveSession(socket, dockerfile, readFiles)
+    serveSession(socket, dockerfile, readFiles, (error) => {
+      if (error instanceof StoreError) storeError ??= error
+    })
     return yield* build(id)
   } catch (error) {
-    throw failure.signal.reason ?? error
+    // When BuildKit cannot store a file, two of its tasks fail, and the build ends with the error of the faster one.
+    const lacksCause = describeError(error).includes('walker is closed')
+    throw failure.signal.reason ?? (lacksCause ? storeError : undefined) ?? error
   } finally {
     socket?.destroy()
   }
@@ -88,7 +100,12 @@ async function* reportingErrors(archive: Chunks, failure: AbortController): Chun
   }
 }
 
-function serveSession(socket: Duplex, dockerfile: Buffer, readFiles: () => Files): void {
+function serveSession(
+  socket: Duplex,
+  dockerfile: Buffer,
+  readFiles: () => Files,
+  onStreamError: (error: Error) => void,
+): void {
   const serve = async (stream: ServerHttp2Stream, headers: IncomingHttpHeaders): Promise<void> => {
     if (headers[':path'] === healthCall) return send(stream, serving)
     // BuildKit also asks for logins, and goes on without.
@@ -106,7 +123,10 @@ function serveSession(socket: Duplex, dockerfile: Buffer, readFiles: () => Files
   const session = performServerHandshake(socket, { maxHeaderListPairs: 10_000 })
   socket.on('error', ignoreError)
   session.on('error', ignoreError)
-  session.on('stream', (stream, headers) => void answer(stream, () => serve(stream, headers)))
+  session.on('stream', (stream, headers) => {
+    stream.on('error', onStreamError)
+    void answer(stream, () => serve(stream, headers))
+  })
 }
 
 /** The build reports a broken session. */
@@ -188,7 +208,6 @@ async function* contextOf(files: Files, onlyName: string | undefined): Files {
 
 /** Never rejects. */
 async function answer(stream: ServerHttp2Stream, serve: () => Promise<void>): Promise<void> {
-  stream.on('error', ignoreError)
   if (stream.destroyed) return
   stream.respond({ ':status': 200, 'content-type': 'application/grpc' }, { waitForTrailers: true })
   const status = await serve().then(
@@ -257,9 +276,9 @@ function readRequests(stream: ServerHttp2Stream, requests: Map<number, () => voi
     stream.once('close', resolve)
     stream.on('data', (chunk: Buffer) => {
       try {
-        for (const { type, id } of frames.read(chunk).map(parsePacket)) {
+        for (const { type, id, data } of frames.read(chunk).map(parsePacket)) {
           // BuildKit reports its error once the stream has ended.
-          if (type === packetTypes.error) throw new Error('BuildKit cannot store a file')
+          if (type === packetTypes.error) throw new StoreError(Buffer.from(data).toString())
           if (type === packetTypes.finish) resolve()
           if (type !== packetTypes.request) continue
           requests.get(id)?.()
@@ -272,13 +291,20 @@ function readRequests(stream: ServerHttp2Stream, requests: Map<number, () => voi
   })
 }
 
-function parsePacket(message: Uint8Array): { type: number; id: number } {
-  const parsed = { type: 0, id: 0 }
+interface Packet {
+  type: number
+  id: number
+  data: Uint8Array
+}
+
+function parsePacket(message: Uint8Array): Packet {
+  const parsed: Packet = { type: 0, id: 0, data: new Uint8Array() }
   const reader = new BinaryReader(message)
   while (reader.pos < reader.len) {
     const [field, wireType] = reader.tag()
     if (field === packetFields.type) parsed.type = reader.uint32()
     else if (field === packetFields.id) parsed.id = reader.uint32()
+    else if (field === packetFields.data) parsed.data = reader.bytes()
     else reader.skip(wireType)
   }
   return parsed

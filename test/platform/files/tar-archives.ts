@@ -1,6 +1,7 @@
 /** Small tar archives for tests. */
 import { Readable } from 'node:stream'
 import { type Header, pack } from 'tar-stream'
+import { addEntry } from '../../../src/platform/files/archive.ts'
 
 export type TarEntry = Partial<Header> & { readonly name: string; readonly text?: string }
 
@@ -8,7 +9,7 @@ export type TarEntry = Partial<Header> & { readonly name: string; readonly text?
 export function tarOf(...entries: readonly TarEntry[]): AsyncIterable<Uint8Array> {
   const archive = pack()
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 }
-  for (const { text = '', ...header } of entries) archive.entry({ ...owner, ...header }, text)
+  for (const { text = '', ...header } of entries) addEntry(archive, { ...owner, ...header }, text)
   archive.finalize()
   return Readable.from(archive)
 }
