@@ -198,9 +198,8 @@ async function removeState(name: string, stateDir: string): Promise<boolean> {
   const spec = await readJson<Partial<RackSpec>>(rackPaths(stateDir).spec)
   const isOurs = spec?.name === name
   if (isOurs) await rm(stateDir, { recursive: true, force: true, maxRetries: 5 })
-  // rmdir removes a directory only when it is empty. A failure does not matter.
+  // rmdir removes a directory only when it is empty. The parent stays, because another rack may be starting in it.
   await orUndefined(rmdir(stateDir))
-  if (stateDir === defaultStateDir(name)) await orUndefined(rmdir(path.dirname(stateDir)))
   return isOurs
 }
 
