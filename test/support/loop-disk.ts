@@ -33,7 +33,7 @@ export function run(command: string, ...args: readonly string[]): string {
 export interface LoopDiskOptions {
   readonly megabytes: number
   /**
-   * The space available to the backing file. If this is less than `megabytes`, writes fail
+   * The space available to the backing file. If this is less than `megabytes`, syncs fail
    * although the file system has free space.
    */
   readonly backingMegabytes?: number
@@ -57,7 +57,10 @@ export class LoopDisk {
     this.#image = path.join(backing, 'image')
     writeFileSync(this.#image, '')
     truncateSync(this.#image, megabytes * 1024 * 1024)
-    run('mkfs.ext4', '-q', '-E', 'lazy_itable_init=0,lazy_journal_init=0', this.#image)
+    // A failed write of the journal would make the file system read-only, sometimes before any sync has failed.
+    const stayWritable = this.#isOnTmpfs ? ['-O', '^has_journal', '-e', 'continue'] : []
+    const initialize = ['-E', 'lazy_itable_init=0,lazy_journal_init=0']
+    run('mkfs.ext4', '-q', ...initialize, ...stayWritable, this.#image)
     this.mount()
   }
 
