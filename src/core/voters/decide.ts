@@ -6,7 +6,7 @@
  * - delete records of members that no longer exist, and remove learners that cannot catch up
  * - replace voters that are gone or that an operator has demoted, and correct the number of voters
  * - replace voters that have been lost for ten minutes
- * - swap voters to prefer steady machines with a disk, and to spread over more failure domains
+ * - swap voters that may no longer vote, and others to prefer steady machines with a disk, and to spread over more failure domains
  * - maintain the number of standbys (learners that are ready to become voters)
  *
  * A new voter is always a learner that has caught up. Every step leaves a configuration with a live majority.
@@ -59,6 +59,7 @@ function removalReason(states: MemberStates, id: MemberId): string {
   if (states.isDemoted(id)) return 'was demoted by an operator'
   if (states.hasLostDisk(id)) return 'has lost its disk'
   if (states.isGone(id)) return 'has left'
+  if (!states.mayVote(id)) return 'may not vote'
   return states.machineOf(id)?.status === 'lost' ? 'is lost' : 'cannot catch up'
 }
 
@@ -186,6 +187,15 @@ function replaceLostVoter(states: MemberStates): VotersStep | undefined {
   return changeVoters(states, { add: [learner], demote: [], remove: [removed], why })
 }
 
+/** Why a machine is a better voter than another one, for each part of a `Cost`. */
+const swapReasons = [
+  'may vote, unlike one of the voters',
+  'was promoted by an operator',
+  'has a disk',
+  'is lost less often',
+  'is in another failure domain',
+] as const satisfies { length: Cost['length'] }
+
 /** Swaps one voter if the new set of voters matches the operator's settings better, or survives more failures. */
 function improveVoters(states: MemberStates): VotersStep | undefined {
   const { view } = states
@@ -209,11 +219,8 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
   if (best === undefined) return undefined
   const { removed, machine, cost } = best
   const learner = states.learners.find((id) => states.machineOf(id)?.id === machine.id)
-  // A `Cost` begins with three counts: promoted machines without a vote, voters without a disk, and voters that flap.
-  let reason = `${machine.name} is in another failure domain`
-  if (cost[0] < currentCost[0]) reason = `${machine.name} was promoted by an operator`
-  else if (cost[1] < currentCost[1]) reason = `${machine.name} has a disk`
-  else if (cost[2] < currentCost[2]) reason = `${machine.name} is lost less often`
+  const improvedPart = cost.findIndex((count, at) => count < (currentCost[at] as number))
+  const reason = `${machine.name} ${swapReasons[improvedPart]}`
   if (learner === undefined) return { kind: 'addLearner', machine: machine.id, why: reason }
   if (!states.isAliveAndCaughtUp(learner)) return waitFor(states, learner)
   const why = `${reason}; it replaces ${states.nameOf(removed)} as voter`

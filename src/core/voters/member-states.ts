@@ -76,9 +76,13 @@ export class MemberStates {
     return id !== this.view.self && !this.isGone(id) && this.#lostForMs(id) >= voterReplaceAfterMs
   }
 
-  /** The learner is gone, demoted, lost or unable to catch up, so the leader does not wait for it. */
+  mayVote(id: MemberId): boolean {
+    return this.machineOf(id)?.mayVote === true
+  }
+
+  /** The learner will not become a voter, or not soon, so the leader does not wait for it. */
   shouldDropLearner(id: MemberId): boolean {
-    if (this.isGone(id) || this.isDemoted(id)) return true
+    if (this.isGone(id) || this.isDemoted(id) || !this.mayVote(id)) return true
     const isStalled = this.#members.get(id)?.stalled === true
     return isStalled || this.#lostForMs(id) >= learnerReplaceAfterMs
   }
@@ -112,9 +116,10 @@ export class MemberStates {
     const machinesWithMember = new Set(
       this.view.members.filter(({ id }) => !this.hasLostDisk(id)).map(({ machine }) => machine),
     )
-    return this.view.machines.filter(({ id, status, sinceMs, eligible, preference }) => {
-      if (!eligible || preference === 'worker' || machinesWithMember.has(id) || status === 'left')
-        return false
+    return this.view.machines.filter((machine) => {
+      const { id, status, sinceMs, mayVote, canStartMember, preference } = machine
+      if (!mayVote || !canStartMember || preference === 'worker') return false
+      if (machinesWithMember.has(id) || status === 'left') return false
       return status === 'ready' || this.view.nowMs - sinceMs < voterReplaceAfterMs
     })
   }
@@ -122,12 +127,14 @@ export class MemberStates {
 
 /**
  * Rates a set of voters. Lower is better, and the numbers are compared in this order:
+ * - `forbidden`: the number of voters that may no longer vote.
  * - `unmet`: the number of promoted machines that do not vote.
  * - `diskless`: the number of voters without a disk.
  * - `flapping`: the number of voters that are lost again and again.
  * - `sharedDomains`: the number of voters in each failure domain, squared and summed. An even spread minimizes it.
  */
 export type Cost = readonly [
+  forbidden: number,
   unmet: number,
   diskless: number,
   flapping: number,
@@ -137,6 +144,7 @@ export type Cost = readonly [
 /** `machines` must include all promoted machines. Any other machines in that list are ignored. */
 export function costOf(voters: readonly VoterMachine[], machines: readonly VoterMachine[]): Cost {
   const voting = new Set(voters.map(({ id }) => id))
+  const forbidden = voters.filter(({ mayVote }) => !mayVote).length
   const unmet = machines.filter(
     ({ id, preference }) => preference === 'voter' && !voting.has(id),
   ).length
@@ -144,9 +152,9 @@ export function costOf(voters: readonly VoterMachine[], machines: readonly Voter
   const flapping = voters.filter(({ flaps }) => flaps).length
   const domains = Map.groupBy(voters, ({ domain }) => domain)
   const sharedDomains = [...domains.values()].reduce((sum, { length }) => sum + length * length, 0)
-  return [unmet, diskless, flapping, sharedDomains]
+  return [forbidden, unmet, diskless, flapping, sharedDomains]
 }
 
 export function compareCosts(a: Cost, b: Cost): number {
-  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3]
+  return a[0] - b[0] || a[1] - b[1] || a[2] - b[2] || a[3] - b[3] || a[4] - b[4]
 }

@@ -11,10 +11,10 @@ export interface VoterMachine {
   readonly status: 'ready' | 'lost' | 'left'
   /** When the caller first saw the machine in this status, on the caller's monotonic clock. */
   readonly sinceMs: number
-  /**
-   * The machine may vote: its role ceiling, its disk and its version allow voting, and it is not switched off.
-   */
-  readonly eligible: boolean
+  /** The machine's role ceiling and its disk allow it to vote. This can change while it runs a member. */
+  readonly mayVote: boolean
+  /** The machine's version can run a member, and the machine is not switched off. */
+  readonly canStartMember: boolean
   /**
    * The leader has just asked the machine to start a member, or the machine's last member failed. The machine is not
    * asked again until the back-off ends, but still counts as a possible voter.

@@ -67,7 +67,7 @@ t.test('from one voter to three: two learners are added, then one change promote
 })
 
 t.test('a machine that is not allowed to vote is never added as a learner', (t) => {
-  const machines = [machine(1), machine(2, { eligible: false }), machine(3, { eligible: false })]
+  const machines = [machine(1), machine(2, { mayVote: false }), machine(3, { mayVote: false })]
   t.match(decideVoters(viewOf([1], machines)), {
     kind: 'none',
     why: /too few machines may vote.*admit MACHINE --disk/,
@@ -144,7 +144,7 @@ t.test(
 
 t.test('the leader does not wait for a learner that dies while catching up', (t) => {
   const lost = machine(4, { status: 'lost', sinceMs: 1000 })
-  const wiped = [machine(1), machine(2), machine(3, { reportedMemberId: 0, eligible: false })]
+  const wiped = [machine(1), machine(2), machine(3, { reportedMemberId: 0, mayVote: false })]
   const members = [...three.members, member(12, 4, { caughtUp: false })]
   const view = { ...three, learners: ids(12), members, machines: [...wiped, lost, machine(5)] }
   t.match(decideVoters(view), addLearner(5), 'another machine is asked immediately')
@@ -283,8 +283,8 @@ t.test('no change leaves the cluster without a quorum', (t) => {
       machine(3, { status: 'lost', sinceMs: 900 }),
       machine(4),
       machine(5, { preference: 'worker' }),
-      machine(6, { eligible: false }),
-      machine(7, { eligible: false }),
+      machine(6, { mayVote: false }),
+      machine(7, { mayVote: false }),
     ],
     { desiredVoterCount: 5 },
   )
@@ -302,7 +302,7 @@ t.test('when too many voters must leave, as many are removed as the quorum allow
   const demoted = { preference: 'worker' } as const
   const machines = [
     ...[1, 2, 4, 5].map((n) => machine(n, { ...demoted, reportedMemberId: memberId(n) })),
-    machine(3, { eligible: false, reportedMemberId: memberId(0) }),
+    machine(3, { mayVote: false, reportedMemberId: memberId(0) }),
     ...[6, 7].map((n) => machine(n, { status: 'lost', sinceMs: 1000 })),
     machine(8),
   ]
@@ -341,5 +341,14 @@ t.test('a voter that flaps keeps its vote only if no steady machine with a disk 
   t.ok(keepsVote(machine(4, { durable: false })))
   t.notOk(keepsVote(machine(4, { domain: machine(1).domain })))
   t.same(settle(viewOf([1, 2, 4], [...machines, machine(4)])).learners, [], 'nor is it a standby')
+  t.end()
+})
+
+t.test('a voter that may no longer vote stays only until a machine can replace it', (t) => {
+  const machines = [machine(1), machine(2), machine(3, { mayVote: false, preference: 'voter' })]
+  t.equal(kindOf(decideVoters({ ...three, machines })), 'none', 'the cluster keeps three voters')
+  const settled = settle({ ...three, machines: [...machines, machine(4)] })
+  t.equal(settled.voters.length, 3)
+  t.notOk([...settled.voters, ...settled.learners].includes(memberId(3)), 'it is no standby either')
   t.end()
 })

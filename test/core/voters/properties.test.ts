@@ -1,12 +1,18 @@
 import t from 'tap'
 import { compareCosts, costOf } from '../../../src/core/voters/member-states.ts'
-import { majorityOf, standbysMax, type VotersView } from '../../../src/core/voters/view.ts'
+import {
+  majorityOf,
+  standbysMax,
+  type VoterMachine,
+  type VotersView,
+} from '../../../src/core/voters/view.ts'
 import { fc } from '../../support/fast-check.ts'
 import { machine, settle, viewOf } from './fixture.ts'
 
 const anyMachine = fc.record({
   status: fc.constantFrom('ready', 'ready', 'ready', 'lost' as const),
-  eligible: fc.boolean(),
+  mayVote: fc.constantFrom(true, true, false),
+  canStartMember: fc.constantFrom(true, true, false),
   durable: fc.boolean(),
   domain: fc.constantFrom('a', 'b', 'c'),
   preference: fc.constantFrom('auto', 'auto', 'auto', 'voter', 'worker' as const),
@@ -39,6 +45,8 @@ const anyView: fc.Arbitrary<VotersView> = fc
   })
   .filter((view) => countAlive(view, view.voters) >= majorityOf(view.voters.length))
 
+const isEligible = ({ mayVote, canStartMember }: VoterMachine): boolean => mayVote && canStartMember
+
 function countAlive(view: VotersView, ids: VotersView['voters']): number {
   return ids.filter((id) => {
     const found = machineOf(view, id)
@@ -65,6 +73,7 @@ t.test(
           for (const id of step.add) {
             if (!before.learners.includes(id))
               throw new Error('a new voter was not a learner before')
+            if (machineOf(before, id)?.mayVote !== true) throw new Error('a new voter may not vote')
           }
           const removedIds = [...step.demote, ...step.remove]
           if (removedIds.includes(before.self)) throw new Error('the leader removes its own vote')
@@ -104,7 +113,9 @@ t.test('if all machines are ready, replacing one voter cannot improve the result
       const currentCost = costOf(voting, alive)
       const others = alive.filter(
         (each) =>
-          each.eligible && each.preference !== 'worker' && !voting.some(({ id }) => id === each.id),
+          isEligible(each) &&
+          each.preference !== 'worker' &&
+          !voting.some(({ id }) => id === each.id),
       )
       for (const replaced of voting) {
         for (const other of others) {
@@ -116,7 +127,7 @@ t.test('if all machines are ready, replacing one voter cannot improve the result
       const eligibleCount = alive.filter(
         (each) =>
           each.preference !== 'worker' &&
-          (each.eligible || voting.some(({ id }) => id === each.id)),
+          (isEligible(each) || voting.some(({ id }) => id === each.id)),
       ).length
       const largest = Math.min(settled.desiredVoterCount, eligibleCount)
       const expected = Math.max(1, largest % 2 === 1 ? largest : largest - 1)

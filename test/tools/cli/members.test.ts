@@ -395,7 +395,7 @@ t.test('taking the right to vote from a member names the next step', async (t) =
     )
   }
   const member = await cluster.jangada(`machine admit ${ids.n3} --no-voter`)
-  t.match(member, { code: 0, out: `next: jangada cluster member demote ${ids.n3}` })
+  t.match(member, { code: 0, out: 'next: jangada cluster members' })
   const other = await cluster.jangada(`machine admit ${'4'.repeat(32)} --no-voter`)
   t.match(other, { code: 0, out: /admitted\n$/ })
 })

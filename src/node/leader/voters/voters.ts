@@ -64,15 +64,24 @@ const transferRetryMs = 10_000
 const reportObstacleAfterMs = 30_000
 
 /** Whether the machine's admission, disk and release allow it to run a member. */
-export function isEligibleVoter(
-  { durable, featureLevel }: MachineRecord,
+export const isEligibleVoter = (
+  machine: MachineRecord,
+  admission: AdmissionRecord | undefined,
+  settings: ClusterSettingsRecord | undefined,
+): boolean => mayVote(machine, admission, settings) && isNewEnough(machine, settings)
+
+function mayVote(
+  { durable }: MachineRecord,
   admission: AdmissionRecord | undefined,
   settings: ClusterSettingsRecord | undefined,
 ): boolean {
-  const isNewEnough = featureLevel >= (settings?.featureLevel ?? firstFeatureLevel)
-  const isDurable = durable || settings?.disklessVoters === true
-  return admission?.roleCeiling === 'voter' && isDurable && isNewEnough
+  return admission?.roleCeiling === 'voter' && (durable || settings?.disklessVoters === true)
 }
+
+const isNewEnough = (
+  { featureLevel }: MachineRecord,
+  settings: ClusterSettingsRecord | undefined,
+): boolean => featureLevel >= (settings?.featureLevel ?? firstFeatureLevel)
 
 export class VotersController {
   readonly #options: VotersOptions
@@ -208,6 +217,7 @@ export class VotersController {
     const { context } = this.#options
     const id = machineId(record.id)
     const { status, name, durable } = record
+    const settings = this.#storedSettings?.value
     const lostMs = currentLosses(record, context.clock.wallMs())?.earlierMs ?? 0
     return {
       id,
@@ -215,18 +225,14 @@ export class VotersController {
       status,
       durable,
       sinceMs: this.#statusSinceMs(record),
-      eligible: record.power === undefined && this.#isEligible(record),
+      mayVote: mayVote(record, this.#admissions.get(id)?.value, settings),
+      canStartMember: record.power === undefined && isNewEnough(record, settings),
       inBackoff: context.clock.monotonicMs() < (this.#backoffUntilMs.get(id) ?? 0),
       flaps: lostMs >= flappingVoterLostMsMin,
       domain: failureDomain(record),
       preference: this.#votingPreferences.get(id)?.value.preference ?? 'auto',
       reportedMemberId: this.#options.reportedMember(id),
     }
-  }
-
-  #isEligible(machine: MachineRecord): boolean {
-    const admission = this.#admissions.get(machine.id)?.value
-    return isEligibleVoter(machine, admission, this.#storedSettings?.value)
   }
 
   #statusSinceMs({ id, status }: MachineRecord): number {

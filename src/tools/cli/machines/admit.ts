@@ -66,8 +66,8 @@ export const admit = defineCommand({
     environment.printLines(`Machine ${response.name} (${response.id}) admitted${role}\n`)
     if (members.some(({ machineId }) => machineId === response.id)) {
       environment.printLines([
-        'It keeps all permissions while it is a member of the Raft group.',
-        `next: jangada cluster member demote ${response.id}`,
+        'It keeps all permissions while it is a member. A standby leaves now, and a voter when another machine can replace it.',
+        'next: jangada cluster members',
       ])
     }
   },

@@ -4,6 +4,7 @@
  */
 import t from 'tap'
 import { assertPresent } from '../../../../src/base/assert.ts'
+import { admissions } from '../../../../src/core/records/keyspace.ts'
 import { describeQuorum } from '../../../../src/core/voters/quorum.ts'
 import { learnerReplaceAfterMs, standbysMax } from '../../../../src/core/voters/view.ts'
 import {
@@ -132,6 +133,33 @@ t.test(
     )
   },
 )
+
+/** Does what `machine admit --no-voter` does. */
+async function forbidVoting(cluster: SimulatedCluster, { id }: SimulatedMachine): Promise<void> {
+  const item = assertPresent(cluster.records.get(admissions.key(id)), 'the machine is admitted')
+  const admission = assertPresent(admissions.read(item), 'its admission is valid').value
+  await write(cluster, admissions.put({ ...admission, roleCeiling: 'worker' }, id))
+}
+
+t.test('a standby that may no longer vote does not block the replacement of a voter', async (t) => {
+  const cluster = await startCluster(5)
+  t.ok(await cluster.runUntil(() => configOf(cluster)?.learners.length === 2, timeoutMs))
+  const [first, second] = (configOf(cluster)?.learners ?? []).flatMap(
+    (id) => cluster.machineOfMember(id) ?? [],
+  ) as [SimulatedMachine, SimulatedMachine]
+  await forbidVoting(cluster, first)
+  await write(cluster, putVotingRecord(followersOf(cluster)[0]!, 'worker'))
+  t.ok(await cluster.runUntil(() => votersOf(cluster).includes(second), timeoutMs))
+  t.ok(await cluster.runUntil(() => first.process?.core?.memberId === 0, timeoutMs))
+})
+
+t.test('a leader that may no longer vote is replaced, and is no longer a member', async (t) => {
+  const cluster = await startCluster(4)
+  const oldLeader = leaderOf(cluster)
+  await forbidVoting(cluster, oldLeader)
+  t.ok(await cluster.runUntil(() => oldLeader.process?.core?.memberId === 0, timeoutMs))
+  t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 3), timeoutMs))
+})
 
 t.test('a standby without power does not delay the replacement of a voter', async (t) => {
   const cluster = await startCluster(5)
