@@ -87,7 +87,7 @@ export class AgentFixture {
   readonly disk = new SimulatedDisk(new SeededRandom(8))
   readonly files = new Map<string, string>()
   /** The mount points of the machine. Undefined if the kernel does not report them. */
-  mountPoints: readonly string[] | undefined
+  mountPoints: readonly string[] | Error | undefined
   devices: Host['devices'] = () => Promise.resolve(undefined)
   readonly reservedPorts: number[] = []
   /** While true, every access to the disk of the container engine hangs. */
@@ -222,7 +222,10 @@ export class AgentFixture {
         const runningIds = this.engine.running.map(({ id }) => id)
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
-      mountPoints: () => Promise.resolve(this.mountPoints),
+      mountPoints: async () => {
+        if (this.mountPoints instanceof Error) throw this.mountPoints
+        return this.mountPoints
+      },
       pathState: () => Promise.resolve(undefined),
       devices: () => this.devices(),
       detectFileSystemFailure: () => this.#resolveUnlessDiskHangs(undefined),

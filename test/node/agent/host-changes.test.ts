@@ -60,9 +60,19 @@ t.test('a unit keeps waiting for its disk while data-mounts.json cannot be read'
   await fixture.untilState('web.service', 'active/running')
   await fixture.time.runFor(30_000)
   t.equal(fixture.stateText('db.service'), 'activating/start-pre')
+  t.match(fixture.state('db.service')?.message, /remove data-mounts\.json/)
   fixture.disk.faultProbabilities.failedRead = 0
   await fixture.time.runFor(30_000)
   t.match(fixture.state('db.service')?.message, /waits until \/data is mounted/)
+})
+
+t.test('nobody is told to remove data-mounts.json while the kernel lists no mounts', async (t) => {
+  const fixture = await afterReboot('-v /data/db:/var/lib/db', ['/', '/data'])
+  fixture.mountPoints = new Error('too many open files')
+  await fixture.restartAgent()
+  await fixture.untilState('db.service', 'activating/start-pre')
+  await fixture.time.runFor(30_000)
+  t.match(fixture.state('db.service')?.message, /too many open files$/)
 })
 
 t.test('the mounts of all units that start at the same time are recorded', async (t) => {

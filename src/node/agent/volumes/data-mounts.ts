@@ -6,6 +6,7 @@
  * known, and no unit waits.
  */
 import * as Type from 'typebox'
+import { serialQueue } from '../../../base/concurrency/serial-queue.ts'
 import { fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -20,7 +21,7 @@ import {
 import { jobOf } from '../../../core/reconcile/labels.ts'
 import { dataPathsOf, mayHoldData } from '../../../core/units/data-paths.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
-import { type Disk, replaceFile } from '../../../ports/files/disk.ts'
+import { type Disk, DiskError, replaceFile } from '../../../ports/files/disk.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 import { checker } from '../../wire/calls.ts'
@@ -80,15 +81,19 @@ export interface DataMountsOptions {
   readonly enginePath: () => string | undefined
 }
 
+function describeUnknownMounts(error: unknown): string {
+  const message = `waits until it is known whether its data is mounted: ${describeError(error)}`
+  // Without the file, units no longer wait for their disks. So only a file that the disk cannot read is given up.
+  if (!(error instanceof DiskError) || error.reason !== 'EIO') return message
+  return `${message}. Next: if this lasts, mount all disks with data, and remove ${file} from the state directory`
+}
+
 export class DataMounts {
   readonly #options: DataMountsOptions
   /** The mount point that each unit waits for. */
   readonly #awaitedMounts = new Map<UnitName, string>()
-  /**
-   * The latest write of the file. Units start concurrently, so each write waits for the one before it and
-   * builds on its result.
-   */
-  #lastWrite: Promise<void> = Promise.resolve()
+  /** Units start concurrently, so each write of the file waits for the one before it and builds on its result. */
+  readonly #inOrder = serialQueue()
 
   constructor(options: DataMountsOptions) {
     this.#options = options
@@ -173,9 +178,7 @@ export class DataMounts {
         this.#awaitedMounts.set(local.unit, missingMount)
       } catch (error) {
         if (!paths.some(mayHoldData)) return
-        report(
-          `waits until it is known whether its data is mounted: ${describeError(error)}. Next: if this lasts, remove ${file} from the state directory`,
-        )
+        report(describeUnknownMounts(error))
       }
       await sleep(this.#options.clock, checkEveryMs, signal)
     }
@@ -211,8 +214,7 @@ export class DataMounts {
         'cannot write data-mounts.json, which lists the mounts that hold unit data',
         { units: [...found.keys()].join(' '), cause: describeError(error) },
       )
-    this.#lastWrite = this.#lastWrite.then(() => this.#write(found, mounted)).catch(warn)
-    return this.#lastWrite
+    return this.#inOrder(() => this.#write(found, mounted)).catch(warn)
   }
 
   /** Adds these mount points to the file. Recorded mount points that are not mounted at the moment stay in it. */
