@@ -12,7 +12,7 @@ import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { type ClusterId, index, type MemberId, memberId, term } from '../../base/ids.ts'
 import { emptyRestoredState } from '../../core/raft/raft.ts'
-import type { ConfState, RestoredState } from '../../core/raft/types.ts'
+import type { RestoredState } from '../../core/raft/types.ts'
 import { Store } from '../../core/store/store.ts'
 import { SnapshotRestore } from '../../core/store/snapshot-restore.ts'
 import type { Command, Operation } from '../../core/store/types.ts'
@@ -40,6 +40,7 @@ import { MemberStore, type MemberStoreOptions } from './store/member-store.ts'
 import type { Committed } from './member/proposals.ts'
 import { sendSnapshot, snapshotHandlers } from './member/snapshot-transfer.ts'
 import { unreadableSnapshotError } from './member/snapshots.ts'
+import { writeSnapshotLog } from './log/snapshot-log.ts'
 import { walLog } from './log/wal-log.ts'
 
 /** The retry interval for opening the log after the disk was full or refused writes. */
@@ -176,12 +177,7 @@ export class LocalReplica {
       this.#claim.begin(identity.memberId)
       const opened = await Wal.open(disk, identity, this.#walOptions())
       for (const repair of opened.repairs) log.warn('the log was repaired', { repair })
-      try {
-        await this.#startMember(opened, identity)
-      } catch (error) {
-        if (this.#current === undefined) await opened.wal.close().catch(() => undefined)
-        throw error
-      }
+      await this.#startMember(opened, identity)
     } catch (thrown) {
       const error = isJangadaError(thrown)
         ? thrown
@@ -301,6 +297,10 @@ export class LocalReplica {
   }
 
   async #startMember(opened: OpenedWal, identity: WalIdentity): Promise<void> {
+    this.#run(await closeOnFailure(opened.wal, () => this.#createMember(opened, identity)))
+  }
+
+  async #createMember(opened: OpenedWal, identity: WalIdentity): Promise<RunningMember> {
     const { clock, entropy, log, connections, knownMembers, gate } = this.#options
     const machineOf = (other: MemberId): string | undefined =>
       this.#current?.store.machineOf(other) ??
@@ -354,7 +354,7 @@ export class LocalReplica {
     })
     const { leaderLeases } = this.#options
     const memberStore = new MemberStore({ member, connections, clock, entropy, leaderLeases })
-    this.#run({ store: memberStore, transport })
+    return { store: memberStore, transport }
   }
 
   #run(running: RunningMember): void {
@@ -438,24 +438,8 @@ export async function createFirstMember(
     throw new JangadaError('JGD_INTERNAL', 'the first transaction was refused')
   }
   const identity = { clusterId: cluster, memberId: memberId(1), incarnation }
-  let failure: JangadaError | undefined
-  const { wal } = await Wal.create(disk, identity, {
+  await writeSnapshotLog(disk, identity, store, {
     directory: walDirectory,
     ...(segmentBytes === undefined ? {} : { segmentBytes }),
-    onFailure: (error) => {
-      failure = error
-    },
   })
-  const snapshot = { ...position, config: onlyVoter }
-  await closeOnFailure(wal, () => wal.writeSnapshot(snapshot, store.snapshotChunks()))
-  await wal.close()
-  if (failure !== undefined) throw failure
-}
-
-const onlyVoter: ConfState = {
-  voters: [memberId(1)],
-  outgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
 }

@@ -1,7 +1,7 @@
 /** Creates a Raft log for a single-member cluster from an existing store. */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { index, type MemberId, term } from '../../base/ids.ts'
+import { index, term } from '../../base/ids.ts'
 import type { Store } from '../../core/store/store.ts'
 import {
   type LogPosition,
@@ -9,10 +9,11 @@ import {
   type Operation,
 } from '../../core/store/types.ts'
 import { walDirectory } from '../../node/replica/log/directory.ts'
+import { writeSnapshotLog } from '../../node/replica/log/snapshot-log.ts'
 import { foreignLogError } from '../../node/wal/errors.ts'
 import type { WalIdentity } from '../../node/wal/identity.ts'
-import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
-import { closeOnFailure, type Disk } from '../../ports/files/disk.ts'
+import { readLogIdentity } from '../../node/wal/wal.ts'
+import type { Disk } from '../../ports/files/disk.ts'
 import { keysUnder } from './snapshot-file.ts'
 
 /** Applies `operations` to `store`, as if they were in a log entry after the last applied entry. */
@@ -67,7 +68,7 @@ export async function createLog(
   assert(store.appliedIndex > 0, 'an existing state has an applied index')
   await disk.remove(unfinishedDirectory)
   try {
-    await writeLog(disk, identity, store)
+    await writeSnapshotLog(disk, identity, store, { directory: unfinishedDirectory })
     await replaceLog(disk, asideDirectory)
   } catch (error) {
     await disk.remove(unfinishedDirectory)
@@ -91,27 +92,3 @@ async function replaceLog(disk: Disk, asideDirectory: string | undefined): Promi
   }
   await disk.syncDirectory('')
 }
-
-async function writeLog(disk: Disk, identity: WalIdentity, store: Store): Promise<void> {
-  let failure: JangadaError | undefined
-  const { wal } = await Wal.create(disk, identity, {
-    directory: unfinishedDirectory,
-    onFailure: (error) => {
-      failure = error
-    },
-  })
-  const config = onlyVoter(identity.memberId)
-  const position = { index: store.appliedIndex, term: store.appliedTerm }
-  const snapshot = { ...position, config }
-  await closeOnFailure(wal, () => wal.writeSnapshot(snapshot, store.snapshotChunks()))
-  await wal.close()
-  if (failure !== undefined) throw failure
-}
-
-const onlyVoter = (id: MemberId) => ({
-  voters: [id],
-  outgoing: [],
-  learners: [],
-  learnersNext: [],
-  autoLeave: false,
-})
