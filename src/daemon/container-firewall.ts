@@ -14,7 +14,7 @@ import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
 import type { ContainerFirewallConfig } from '../platform/network/container-firewall.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
-import type { Log } from '../ports/log.ts'
+import { FailureWarning, type Log } from '../ports/log.ts'
 
 export interface ContainerFirewallOptions {
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
@@ -45,7 +45,7 @@ export function maintainContainerFirewall(options: ContainerFirewallOptions): vo
   void follow({ ...options, range: subnets.range, copy: subnetView })
   const floatingView = new RecordView(floatingAddresses, () => undefined)
   void follow({ ...options, range: floatingAddresses.range, copy: floatingView })
-  let loggedCause: string | undefined
+  const warning = new FailureWarning(log)
   let bridgeNames: readonly string[] | undefined
   const task: CoalescedTask = new CoalescedTask(async () => {
     if (signal.aborted) return
@@ -65,14 +65,11 @@ export function maintainContainerFirewall(options: ContainerFirewallOptions): vo
       const bootNodes = [...fixed, ...floating]
       const config = { bootNodes, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
       if (await apply(config)) log.debug('wrote the firewall rules for containers')
-      loggedCause = undefined
+      warning.succeeded()
     } catch (error) {
       const cause = describeError(error)
       const next = 'install iptables, or see "Containers" in "jangada docs boot-process"'
-      if (cause !== loggedCause) {
-        log.warn('cannot keep containers away from the ports of the cluster', { cause, next })
-      }
-      loggedCause = cause
+      warning.failed('cannot keep containers away from the ports of the cluster', { cause, next })
     }
   })
   options.kernelChecks.listeners.add(() => task.request())

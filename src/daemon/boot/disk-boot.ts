@@ -21,8 +21,9 @@ import { newSha256 } from '../../platform/crypto/digest.ts'
 import { directoryDisk, makeDurablePath } from '../../platform/files/disk.ts'
 import { fileExists, readTextIfExists } from '../../platform/files/file-tree.ts'
 import { readBootCardMac } from '../../platform/host/network-cards.ts'
+import { networkInterfaces } from '../../platform/network/interfaces.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import type { Log } from '../../ports/log.ts'
+import { FailureWarning, type Log } from '../../ports/log.ts'
 import { ownBinary } from './binary.ts'
 import { kernelArgument, readRunningImage } from '../machine/machine.ts'
 
@@ -109,7 +110,7 @@ export async function maintainDiskBoot(
   })
   if (slots === undefined) return
   let confirmedMs = -Infinity
-  let lastCause = ''
+  const warning = new FailureWarning(log)
   while (!signal.aborted) {
     await sleep(clock, checkEveryMs, signal)
     if (signal.aborted) return
@@ -119,10 +120,9 @@ export async function maintainDiskBoot(
         confirmedMs = clock.monotonicMs()
       }
       await slots.update()
+      warning.succeeded()
     } catch (error) {
-      const cause = describeError(error)
-      if (cause !== lastCause) log.warn('cannot update the boot slots on the disk', { cause })
-      lastCause = cause
+      warning.failed('cannot update the boot slots on the disk', { cause: describeError(error) })
     }
   }
 }
@@ -135,7 +135,7 @@ function ownArguments(
   mac: string | undefined,
   { clusterId, address, networkOf, clock }: DiskBootOptions,
 ): readonly string[] | undefined {
-  const candidates = Object.entries(os.networkInterfaces())
+  const candidates = Object.entries(networkInterfaces())
     .flatMap(([link, addresses = []]) => addresses.map((each) => ({ link, ...each })))
     .filter((each) => each.family === 'IPv4' && (mac === undefined || each.mac === mac))
   const ownAddress =

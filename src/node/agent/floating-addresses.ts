@@ -13,6 +13,7 @@ import { mac } from '../../core/records/fields.ts'
 import { floatingAddresses } from '../../core/records/keyspace.ts'
 import { floatingSubnetsMax } from '../../core/records/schemas/machine.ts'
 import { pollUntil, sleep, untilTickMs } from '../../ports/clock.ts'
+import { FailureWarning } from '../../ports/log.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
@@ -66,10 +67,11 @@ export class FloatingAddresses {
   /** These times are monotonic. */
   #changedMs = -Infinity
   #failedMs = -Infinity
-  #loggedCause: string | undefined
+  readonly #warning: FailureWarning
 
   constructor(options: FloatingAddressesOptions) {
     this.#options = options
+    this.#warning = new FailureWarning(options.log)
   }
 
   /** Works until the signal aborts. */
@@ -105,8 +107,7 @@ export class FloatingAddresses {
   /** Without addresses and failures, only a change of the records or of the links starts another round. */
   #continueRounds(): void {
     const hasAddresses = this.#records.items.size + this.#claims.size > 0
-    if (hasAddresses || this.#hasFailed || this.#loggedCause !== undefined)
-      this.#nextRound.request()
+    if (hasAddresses || this.#hasFailed || this.#warning.isFailing) this.#nextRound.request()
   }
 
   /** The field `floatingSubnets` of this machine's record. */
@@ -160,7 +161,7 @@ export class FloatingAddresses {
   }
 
   async #update(): Promise<void> {
-    const { machineId, log, signal } = this.#options
+    const { machineId, signal } = this.#options
     if (signal.aborted) return
     try {
       const isKernelCheck = this.#isKernelCheckDue
@@ -177,11 +178,9 @@ export class FloatingAddresses {
       for (const result of await Promise.allSettled(assigned.map((each) => this.#keep(each))))
         if (result.status === 'rejected') throw result.reason
       if (isKernelCheck) await this.#restoreRules()
-      this.#loggedCause = undefined
+      this.#warning.succeeded()
     } catch (error) {
-      const cause = describeError(error)
-      if (cause !== this.#loggedCause) log.warn('cannot update the floating addresses', { cause })
-      this.#loggedCause = cause
+      this.#warning.failed('cannot update the floating addresses', { cause: describeError(error) })
     }
     this.#continueRounds()
   }

@@ -20,7 +20,7 @@ import type { BootFilesRecord, SystemImageRecord } from '../../core/records/sche
 import type { StoredBinariesRecord } from '../../core/records/schemas/upgrade.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { Log } from '../../ports/log.ts'
+import { FailureWarning, type Log } from '../../ports/log.ts'
 import type { Transfers } from '../blobs/transfers.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../cluster-state/record-access.ts'
@@ -86,13 +86,13 @@ export class ImageCopies {
   #unused: readonly UnusedFile[] = []
   /** The file that is being copied, with the number of its bytes that are here. */
   #copying: BootFilesRecord['copying']
-  /** The cause of the last failure. */
-  #lastCause: string | undefined
+  readonly #warning: FailureWarning
   /** The last record that this node wrote, as JSON. */
   #announced: string | undefined
 
   constructor(options: ImageCopiesOptions) {
     this.#options = options
+    this.#warning = new FailureWarning(options.log)
     const request = (): void => this.#syncTask.request()
     this.#images = new RecordView(systemImages, request)
     this.#nodes = new RecordView(bootFiles, request)
@@ -227,8 +227,10 @@ export class ImageCopies {
       await this.#announce()
     } catch (error) {
       isComplete = false
-      this.#warnOnce('cannot update the system images of this node', describeError(error))
+      const cause = describeError(error)
+      this.#warning.failed('cannot update the system images of this node', { cause })
     }
+    if (isComplete) this.#warning.succeeded()
     if (isComplete && this.#unused.length === 0) return
     this.#retryTimer = clock.after(retryMs, () => this.#syncTask.request())
   }
@@ -355,18 +357,12 @@ export class ImageCopies {
       )
       return true
     } catch (error) {
-      if (!signal.aborted)
-        this.#warnOnce(`cannot copy ${name} from another node`, describeError(error))
+      const cause = describeError(error)
+      if (!signal.aborted) this.#warning.failed(`cannot copy ${name} from another node`, { cause })
       return false
     } finally {
       this.#copying = undefined
     }
-  }
-
-  /** Logs a warning unless its cause is the same as last time, so that retries do not flood the log. */
-  #warnOnce(what: string, cause: string): void {
-    if (cause !== this.#lastCause) this.#options.log.warn(what, { cause })
-    this.#lastCause = cause
   }
 
   async #removeUnusedFiles(): Promise<void> {

@@ -30,7 +30,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Link } from '../../ports/network/datagrams.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { Log } from '../../ports/log.ts'
+import { FailureWarning, type Log } from '../../ports/log.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import type { AddressProbe } from '../../ports/network/address-probe.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -234,7 +234,7 @@ async function keepLinkOpen(
 ): Promise<void> {
   let open: (OpenLink & { readonly link: Link }) | undefined
   let hasDisappeared = false
-  let loggedCause: string | undefined
+  const warning = new FailureWarning(log)
   while (!signal.aborted) {
     const link = findLink(name)
     if (open !== undefined && link === undefined) hasDisappeared = true
@@ -245,13 +245,11 @@ async function keepLinkOpen(
       try {
         const bootLink = toBootLink(name, link, settingsOf)
         open = { ...(await bootd.openLink(bootLink)), link: bootLink.link }
-        loggedCause = undefined
+        warning.succeeded()
         log.info('network boot is ready', { link: name })
         onLinkChange()
       } catch (error) {
-        const cause = describeError(error)
-        if (cause !== loggedCause) log.warn('network boot is not ready', { link: name, cause })
-        loggedCause = cause
+        warning.failed('network boot is not ready', { link: name, cause: describeError(error) })
       }
     }
     await sleep(clock, open === undefined || hasDisappeared ? retryMs : checkMs, signal)
@@ -262,14 +260,12 @@ async function keepLinkOpen(
 /** Tries again until it succeeds. Rejects only when the signal aborts. */
 async function loadPatiently(options: BootServiceOptions): Promise<BootResources> {
   const { clock, log, signal } = options
-  let loggedCause: string | undefined
+  const warning = new FailureWarning(log)
   for (;;) {
     try {
       return await options.loadResources(signal)
     } catch (error) {
-      const cause = describeError(error)
-      if (cause !== loggedCause) log.warn('network boot is not ready', { cause })
-      loggedCause = cause
+      warning.failed('network boot is not ready', { cause: describeError(error) })
     }
     await sleep(clock, checkMs, signal)
     signal.throwIfAborted()

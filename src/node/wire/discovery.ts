@@ -9,7 +9,7 @@ import { describeError } from '../../base/errors.ts'
 import type { BroadcastSocket, Broadcasts } from '../../ports/network/broadcasts.ts'
 import { type Clock, sleep, untilTickMs } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { Log } from '../../ports/log.ts'
+import { FailureWarning, type Log } from '../../ports/log.ts'
 
 /** Longer than an election takes, so that a cluster that is briefly without a leader does not search. */
 const contactTimeoutMs = 2000
@@ -60,7 +60,7 @@ export class Discovery {
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { broadcasts, port, clock, log } = this.#options
-    let loggedCause: string | undefined
+    const warning = new FailureWarning(log)
     while (!signal.aborted) {
       try {
         const socket = await broadcasts.open(
@@ -70,9 +70,7 @@ export class Discovery {
         await this.#searchWhileContactIsLost(socket, signal).finally(() => socket.close())
       } catch (error) {
         const cause = describeError(error)
-        if (cause !== loggedCause)
-          log.warn('cannot discover machines with new addresses', { cause })
-        loggedCause = cause
+        warning.failed('cannot discover machines with new addresses', { cause })
         await sleep(clock, retryMs, signal)
       }
     }
