@@ -8,6 +8,7 @@ import { access, constants } from 'node:fs/promises'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { setImmediate } from 'node:timers/promises'
+import { serialQueue } from '../base/concurrency/serial-queue.ts'
 import { JangadaError } from '../base/errors.ts'
 import { watchForStall } from './time-limits.ts'
 
@@ -86,16 +87,13 @@ export async function runCommand(
   return await ended
 }
 
-let lastLoopTurn = Promise.resolve()
+const inOrder = serialQueue()
 
 /**
  * Resolves in a separate turn of the event loop for each call, in the order of the calls. Starting a program forks this
  * process, which blocks its thread for several milliseconds, and the periodic checks of a node often fall due together.
  */
-function waitForOwnLoopTurn(): Promise<void> {
-  lastLoopTurn = lastLoopTurn.then(() => setImmediate())
-  return lastLoopTurn
-}
+const waitForOwnLoopTurn = (): Promise<void> => inOrder(() => setImmediate())
 
 /**
  * Like `spawn`, but throws `JGD_COMMAND_FAILED` if there are no file descriptors for the pipes. `spawn` then returns a

@@ -8,13 +8,7 @@ export function memoize<Input extends object, Result>(
   compute: (input: Input) => Result,
 ): (input: Input) => Result {
   const results = new WeakMap<Input, Result>()
-  return (input) => {
-    const known = results.get(input)
-    if (known !== undefined || results.has(input)) return known as Result
-    const result = compute(input)
-    results.set(input, result)
-    return result
-  }
+  return (input) => results.getOrInsertComputed(input, compute)
 }
 
 /** Calls `start` at the first call only. Later calls get the same promise. */

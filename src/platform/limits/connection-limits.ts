@@ -164,9 +164,7 @@ export class LimitedConnections {
     for (const [connection, state] of this.#connections) {
       const { address } = connection
       if (!isCounted(connection, state) || !mayClose(state)) continue
-      const sameAddress = closable.get(address)
-      if (sameAddress === undefined) closable.set(address, [connection])
-      else sameAddress.push(connection)
+      closable.getOrInsert(address, []).push(connection)
     }
     let candidates: readonly LimitedConnection[] = []
     for (const sameAddress of closable.values())

@@ -12,7 +12,7 @@
  * | `aside/ID/CAUSE` | a marker with the name of an `AsideCause` |
  */
 import { randomUUID } from 'node:crypto'
-import { type FileHandle, lstat, mkdir, open, readdir, rename } from 'node:fs/promises'
+import { lstat, mkdir, open, readdir, rename } from 'node:fs/promises'
 import path from 'node:path'
 import { runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
@@ -86,16 +86,10 @@ export async function directoriesIn(directory: string): Promise<string[]> {
   return entries.flatMap((each) => (each.isDirectory() && each.name[0] !== '.' ? each.name : []))
 }
 
-export async function withHandle<T>(file: string, use: (handle: FileHandle) => Promise<T>) {
-  const handle = await open(file)
-  try {
-    return await use(handle)
-  } finally {
-    await handle.close()
-  }
+export async function syncFile(file: string): Promise<void> {
+  await using handle = await open(file)
+  await handle.sync()
 }
-
-export const syncFile = (file: string): Promise<void> => withHandle(file, (handle) => handle.sync())
 
 export const makeDirectory = (directory: string): Promise<unknown> =>
   mkdir(directory, { recursive: true, mode: 0o700 })

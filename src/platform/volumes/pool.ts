@@ -3,12 +3,12 @@
  * mount point of the file `pool.img`, a subvolume of the engine's own file system, or a link to a subvolume elsewhere.
  */
 import { existsSync, readFileSync, statfsSync, type StatsFs } from 'node:fs'
-import { stat, statfs, symlink } from 'node:fs/promises'
+import { open, stat, statfs, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { PoolFault } from '../../base/units/volume-policy.ts'
-import { Area, exists, makeDirectory, syncFile, withHandle } from './area.ts'
+import { Area, exists, makeDirectory, syncFile } from './area.ts'
 import { reserveOf, type Usage } from './reserve.ts'
 import { requireProgram, runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
@@ -214,9 +214,8 @@ export class Pool extends Area {
 }
 
 async function counterFileOf(image: string): Promise<string> {
-  const { buffer } = await withHandle(image, (file) =>
-    file.read(Buffer.alloc(16), 0, 16, uuidOffset),
-  )
+  await using file = await open(image)
+  const { buffer } = await file.read(Buffer.alloc(16), 0, 16, uuidOffset)
   const uuid = buffer.toString('hex').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
   return `/sys/fs/btrfs/${uuid}/allocation/data/bytes_may_use`
 }

@@ -148,9 +148,7 @@ const blankAsEmpty = (part: string): string => (part.trim() === '' ? '' : part)
 export function formatOptions(options: readonly WrittenOption[]): string {
   const sections = new Map<string, string[]>()
   for (const { section, name, value, rawValue = value } of options) {
-    const lines = sections.get(section)
-    if (lines === undefined) sections.set(section, [`${name}=${rawValue}\n`])
-    else lines.push(`${name}=${rawValue}\n`)
+    sections.getOrInsert(section, []).push(`${name}=${rawValue}\n`)
   }
   return [...sections].map(([section, lines]) => `[${section}]\n${lines.join('')}`).join('\n')
 }

@@ -71,9 +71,7 @@ export class UnitGroups {
   *regroup(sorted: readonly ListedUnit[]): Generator<undefined> {
     const services = new Map<string, ListedUnit[]>()
     yield* forEachYielding(sorted, (unit) => {
-      const units = services.get(unit.service)
-      if (units === undefined) services.set(unit.service, [unit])
-      else units.push(unit)
+      services.getOrInsert(unit.service, []).push(unit)
     })
     this.#services = services
   }

@@ -129,9 +129,7 @@ function mapUnitsByVolume({ units }: ClusterRecords): ReadonlyMap<string, readon
   const unitsByVolume = new Map<string, string[]>()
   for (const unit of units.values()) {
     for (const name of new Set(unitFileOf(unit).needs.volumes)) {
-      const unitNames = unitsByVolume.get(name)
-      if (unitNames === undefined) unitsByVolume.set(name, [unit.name])
-      else unitNames.push(unit.name)
+      unitsByVolume.getOrInsert(name, []).push(unit.name)
     }
   }
   return unitsByVolume

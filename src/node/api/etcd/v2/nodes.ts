@@ -103,9 +103,7 @@ export function* listYielding(
   yield* forEachYielding(contents, (node) => {
     if (isHidden(nameOf(node.path))) return
     const parent = pathText(parentOf(node.path))
-    const siblings = byParent.get(parent)
-    if (siblings === undefined) byParent.set(parent, [node])
-    else siblings.push(node)
+    byParent.getOrInsert(parent, []).push(node)
   })
   function* render(node: TreeNode): Generator<undefined, string> {
     const json = nodeJson(node, nowMs)
