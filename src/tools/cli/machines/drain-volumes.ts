@@ -41,7 +41,8 @@ export async function announceMoves(args: GlobalArguments, machine: string): Pro
     if (plan === undefined) continue
     for (const volume of plan.volumes) planned.add(volume)
     units.push(...plan.units)
-    if (!args.json) args.environment.printLines(planLines(plan))
+    // The leader chooses the destination only when the volume has its turn, and other units have moved.
+    if (!args.json) args.environment.printLines(planLines(plan, `from ${plan.from}`))
   }
   if (planned.size > 0) await confirm(args)
   return units

@@ -28,9 +28,11 @@ export type VolumeArguments = GlobalArguments & {
 export const volumesText = (names: readonly string[]): string =>
   `${names.length === 1 ? 'volume' : 'volumes'} ${listNames(names)}`
 
-export function planLines(plan: VolumePlan): string[] {
-  const { kind, from, to, bytes, usesSnapshot, units, loss } = plan
-  const place = from === to ? `on ${to}` : `from ${from} to ${to}`
+const placeOf = ({ from, to }: VolumePlan): string =>
+  from === to ? `on ${to}` : `from ${from} to ${to}`
+
+export function planLines(plan: VolumePlan, place = placeOf(plan)): string[] {
+  const { kind, bytes, usesSnapshot, units, loss } = plan
   const size = kind === 'move' || kind === 'export' ? `: ${sizeText(bytes)}` : ''
   const title = `The ${kind} of ${volumesText(plan.volumes)} ${place}${size}`
   if (loss !== undefined) return [title, `  loses ${describeLoss(loss)}`]
