@@ -9,6 +9,7 @@ import type { BackupSettings } from '../../core/records/schemas/backup.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import { mountTargetsOf, normalizeTarget } from '../../core/units/docker/volumes.ts'
+import { isTemplate } from '../../core/units/names.ts'
 import { requestOnAnyMachine } from '../../core/units/privileged-settings.ts'
 import { isOrphaned } from '../../core/volumes/begin.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
@@ -46,7 +47,7 @@ export async function readDataUsers(
     // Backups leave out these units altogether.
     if (file.job !== undefined || file.isOneOff || service === proxyService) continue
     services.set(unit.name, service)
-    const otherData = otherDataOf(file)
+    const otherData = otherDataOf(file).filter((data) => !isLeftToInstances(unit, data))
     if (otherData.length > 0) users.push({ service, otherData, anonymousVolumePaths: [] })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
@@ -75,6 +76,10 @@ export async function readDataUsers(
   }
   return users
 }
+
+/** A template does not know a source such as `data-%i`, which may well be a volume. Each of its instances does. */
+const isLeftToInstances = ({ name }: UnitRecord, data: OtherData): boolean =>
+  isTemplate(name) && 'path' in data && data.path.includes('…')
 
 /** Whether the unit's file mounts something at `path` that takes the place of an anonymous volume. */
 function coversPath({ name, file }: UnitRecord, path: string): boolean {

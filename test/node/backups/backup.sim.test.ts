@@ -3,7 +3,13 @@ import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { listAll } from '../../../src/node/cluster-state/follow.ts'
 import { cancelOperation } from '../../../src/node/volumes/client.ts'
-import { machinesRunning, request, requestFrom, startUnit } from '../../sim/helpers/unit-helpers.ts'
+import {
+  machinesRunning,
+  request,
+  requestFrom,
+  startUnit,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
 import * as volumes from '../../sim/helpers/volume-helpers.ts'
 import * as f from './fixture.ts'
 
@@ -211,4 +217,16 @@ void t.test('a partial or failed backup is no success, and raises alerts', async
   t.match(f.backupsIn(cluster), { length: 1, 0: { state: 'complete' } })
   const [target] = (await f.statusOf(cluster)).targets
   t.match(target, { failure: undefined, dueMs: Date.parse('2026-01-02T03:00Z') })
+})
+
+void t.test('a template whose instances each have a volume leaves nothing out', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const file = unitFile('', { flags: '-v data-%i:/data', command: 'append 0.2' })
+  await request(cluster, 'PUT', '/v1/units/db@.service', { file })
+  await startUnit(cluster, 'db@1.service')
+  await volumes.untilWritten(cluster, 'data-1')
+  await f.addTarget(cluster)
+  await f.backUp(cluster)
+  t.same(f.newestManifest(cluster).leftOut, [])
+  t.ok(f.newestManifest(cluster).parts['data-1.tar'])
 })
