@@ -1,6 +1,9 @@
 /**
  * Restores a backup into a running cluster. It creates the records that are missing, and changes no others, so it can be
- * repeated. The records of volumes come first and say `missing`, so units wait until an import has brought their data.
+ * repeated. No unit that it creates may start on other data than the backup's, so it works in this order:
+ * 1. It replaces the data of volumes that a unit could use at once.
+ * 2. It creates the records. Those of volumes come first and say `missing`, so their units wait.
+ * 3. It imports the other volumes. They need a machine, which is chosen by the rules of their units.
  */
 import { omissionLines } from '../../base/backups/omissions.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
@@ -85,10 +88,50 @@ export async function restore(work: Work): Promise<void> {
   notes.push(...omissionLines(unnamedDataOf(manifest, records)))
   await noteUnknownMachines(work, records)
   await restoreBlobs(work, manifest, records)
-  await restoreRecords(work, manifest, records, model)
   const imported = pending.filter((name) => !kept.includes(name))
-  await restoreVolumes(work, backup, imported)
+  await restoreInOrder(work, backup, records, imported)
   notes.unshift(`${title} is restored`)
+}
+
+async function restoreInOrder(
+  work: Work,
+  backup: Inspected,
+  records: SavedRecords,
+  volumes: readonly string[],
+): Promise<void> {
+  const { model } = await readVolumeModel(work)
+  const usable = volumes.filter((name) => isUsable(model, name))
+  const unusable = volumes.filter((name) => !usable.includes(name))
+  const restored = [...work.task.restored]
+  const hint = repeatHint(work.task, backup.id)
+  const firstErrors = await restoreVolumes(work, backup, usable, restored)
+  if (firstErrors.size > 0 && (await lacksServices(work, records))) {
+    const rest = `After that, restore the services with "--backup ${backup.id} --existing keep"`
+    requireNoErrors(firstErrors, 'cannot restore', `${hint}. ${rest}`)
+  }
+  await restoreRecords(work, backup.manifest, records)
+  const laterErrors = await restoreVolumes(work, backup, unusable, restored)
+  requireNoErrors(new Map([...firstErrors, ...laterErrors]), 'cannot restore', hint)
+}
+
+/** Whether the restore would create a service or a schedule. */
+async function lacksServices({ store }: Work, records: SavedRecords): Promise<boolean> {
+  const services = await listRecords(store, keyspace.services, 'linearizable')
+  const schedules = await listRecords(store, keyspace.schedules, 'local')
+  const present = new Set([...services, ...schedules].map(({ key }) => key))
+  const prefixes = [keyspace.services.prefix, keyspace.schedules.prefix]
+  return records
+    .keys()
+    .some((key) => prefixes.some((each) => key.startsWith(each)) && !present.has(key))
+}
+
+/** Whether a unit could start now with the data that the volume has. */
+function isUsable(model: VolumeModel, name: string): boolean {
+  const { records, machine } = model.situationOf(name)
+  return (
+    records.some((each) => each.name === name) &&
+    records.every((each) => each.state !== 'missing' && machine(each.machine)?.status === 'ready')
+  )
 }
 
 /** The volume of the backup whose data the volume `name` gets. */
@@ -210,9 +253,9 @@ async function restoreRecords(
   work: Work,
   manifest: Manifest,
   records: SavedRecords,
-  model: VolumeModel,
 ): Promise<void> {
-  const { store, notes } = work
+  const { store, clock, notes } = work
+  const { model } = await readVolumeModel(work)
   const isNewCluster = manifest.clusterId !== work.clusterId
   const settings = records.get(keyspace.clusterSettings.key('cluster'))
   if (settings && isNewCluster) await restoreSettings(work, settings as ClusterSettingsRecord)
@@ -234,7 +277,7 @@ async function restoreRecords(
   const adapted = [...records]
     .filter(([key]) => !replaced.includes(key))
     .filter(([, value]) => !deployed.includes((value as { project?: string }).project ?? ''))
-    .flatMap(([key, value]) => adapt(key, value, model, isNewCluster))
+    .flatMap(([key, value]) => adapt(key, value, { model, isNewCluster, nowMs: clock.wallMs() }))
   // The rollout controller deletes a revision to which nothing points, so each service arrives in one piece.
   const groups = Map.groupBy(adapted, ([key]) => serviceOfKey(key))
   await createMissing(work, groups.get(undefined) ?? [])
@@ -261,8 +304,14 @@ async function findReplacedTokens(
 
 type Entry = readonly [key: string, value: Saved]
 
-/** Removes what refers to the machines of the backup's time. */
-function adapt(key: string, value: Saved, model: VolumeModel, isNewCluster: boolean): Entry[] {
+interface Present {
+  readonly model: VolumeModel
+  readonly isNewCluster: boolean
+  readonly nowMs: number
+}
+
+/** Removes what refers to the backup's time and its machines. */
+function adapt(key: string, value: Saved, { model, isNewCluster, nowMs }: Present): Entry[] {
   const is = ({ prefix }: { readonly prefix: string }): boolean => key.startsWith(prefix)
   if (is(keyspace.volumes)) {
     const [old, name] = keyspace.volumes.partsOf(key)
@@ -280,6 +329,8 @@ function adapt(key: string, value: Saved, model: VolumeModel, isNewCluster: bool
     if (unit.desired !== 'launched' || unit.ended) return [[key, unit]]
     return [[key, { ...unit, hold: { message: 'waits for its restore' } } satisfies StoredUnit]]
   }
+  // A backup does not say which runs have started, so the schedule begins anew.
+  if (is(keyspace.schedules)) return [[key, { ...(value as object), activeSinceMs: nowMs }]]
   if (is(keyspace.floatingAddresses)) return [[key, { ...(value as object), holder: undefined }]]
   // The cluster of the backup may have revoked them since. A join token names the old cluster.
   const isRevoked = is(keyspace.tokens) && !isNewCluster
@@ -330,11 +381,16 @@ async function createMissing(work: Work, entries: readonly Entry[]): Promise<voi
   }
 }
 
-async function restoreVolumes(work: Work, { id, manifest }: Inspected, volumes: readonly string[]) {
+/** Adds each volume to `restored` when its data is in place. Resolves with the errors, by volume. */
+function restoreVolumes(
+  work: Work,
+  { manifest }: Inspected,
+  volumes: readonly string[],
+  restored: string[],
+): Promise<ReadonlyMap<string, JangadaError>> {
   const { backups, volumeClient, task, notes, signal } = work
-  const restored = [...task.restored]
   const isOwnerOff = task.isOwnerOff === true
-  const errors = await forEachBundle(
+  return forEachBundle(
     work,
     volumes,
     (volume, imported) => ({ kind: 'import', volume, imported, isOwnerOff }),
@@ -353,7 +409,6 @@ async function restoreVolumes(work: Work, { id, manifest }: Inspected, volumes: 
       notes.push(`${listNames(imported)}: restored on ${machine?.value.name}`)
     },
   )
-  requireNoErrors(errors, 'cannot restore', repeatHint(task, id))
 }
 
 /** `--existing keep` would skip a volume that was to be replaced, and `replace` would undo the writes to those that are back. */
