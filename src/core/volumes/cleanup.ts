@@ -4,7 +4,7 @@
  */
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import { holdsVolumes, isCommitted } from './next-step.ts'
-import { newestFirst, surplusSnapshots } from './snapshots.ts'
+import { isFromOldCluster, newestFirst, surplusSnapshots } from './snapshots.ts'
 import type { AsideCause } from '../../base/units/volume-policy.ts'
 
 export type Cleanup =
@@ -108,25 +108,28 @@ function cleanupOfSnapshots(
   const { machine, operations, busy } = input
   const deletions = (ids: readonly string[]): Cleanup[] =>
     ids.map((each) => ({ kind: 'deleteSnapshot', set: id, id: each }))
+  const [newest = '', ...older] = snapshots.toSorted(newestFirst)
+  const keepNewest = (cause: AsideCause): Cleanup[] =>
+    busy.has(id)
+      ? []
+      : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest, cause }]
   const set = input.sets.find((each) => each.id === id)
   if (set !== undefined) {
     const isTarget = operations.some(
       (each) => each.set === id && each.to === machine && holdsVolumes(each.phase),
     )
-    if (set.owner !== machine && !set.standbys.includes(machine) && !isTarget)
-      return busy.has(id) ? [] : deletions(snapshots)
-    return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
+    if (set.owner === machine || set.standbys.includes(machine) || isTarget)
+      return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
+    // Restored records may be older than this copy, and so they do not prove that its data is anywhere else.
+    if (isFromOldCluster(newest, set.epoch)) return keepNewest('forgotten')
+    return busy.has(id) ? [] : deletions(snapshots)
   }
   const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
   if (successor?.phase === 'starting') return []
   // The old owner has set its tree aside, which is newer than its snapshots.
   if (successor?.deletesOldData === true || successor?.from === machine) return deletions(snapshots)
   // The set was forgotten, or an import has replaced it. Its newest copy may be all that is left of its data.
-  const [newest = '', ...older] = snapshots.toSorted(newestFirst)
-  const cause = successor === undefined ? 'forgotten' : 'operation'
-  return busy.has(id)
-    ? []
-    : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest, cause }]
+  return keepNewest(successor === undefined ? 'forgotten' : 'operation')
 }
 
 /** The id under which an operation sets aside the data of plain volumes. A tree is set aside under its own id. */

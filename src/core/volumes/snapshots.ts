@@ -26,6 +26,19 @@ export function nextSnapshotId(existing: readonly string[], epoch: number, wallM
   return `${epoch}-${number}-${Math.floor(wallMs)}`
 }
 
+/** No cluster uses this many epochs of one set. */
+const epochsPerCluster = 1_000_000
+
+/**
+ * A cluster that is restored from a snapshot of the store skips the epochs that the old cluster may have used since. Their
+ * copies would count as the newest ones forever.
+ */
+export const epochAfterRestore = (epoch: number): number => epoch + epochsPerCluster
+
+/** Whether the snapshot was taken before the cluster was restored. `epoch` is the current one of its set. */
+export const isFromOldCluster = (id: string, epoch: number): boolean =>
+  Math.floor(parseSnapshotId(id).epoch / epochsPerCluster) < Math.floor(epoch / epochsPerCluster)
+
 /** After a change of the owner, the machines are likely to share one of these, and so need no full copy. */
 const newestKept = 3
 

@@ -155,7 +155,10 @@ export function newStandbys(
   return chosen
 }
 
-/** The set's next standbys. A standby that no longer counts stays until all others have a copy. */
+/**
+ * The set's next standbys. A standby that no longer counts stays until all others have a copy. That includes an unknown
+ * machine, which may be about to join a restored cluster.
+ */
 export function chooseStandbys(
   set: VolumeSet,
   machines: Machines,
@@ -167,7 +170,7 @@ export function chooseStandbys(
   const isComplete =
     chosen.length === wanted && chosen.every((id) => copyOn(machines, id, set.id) !== undefined)
   const others = copiesFirst(set, machines).filter(
-    (id) => !chosen.includes(id) && (machines.machine(id)?.status ?? 'left') !== 'left',
+    (id) => !chosen.includes(id) && machines.machine(id)?.status !== 'left',
   )
   return [...chosen, ...(isComplete ? [] : others.slice(0, wanted + 1))]
 }

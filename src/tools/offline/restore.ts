@@ -11,6 +11,7 @@ import * as keyspace from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { Store } from '../../core/store/store.ts'
 import type { Operation } from '../../core/store/types.ts'
+import { epochAfterRestore } from '../../core/volumes/snapshots.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import { applyOperations, createLog, deletePrefix } from './create-log.ts'
 import {
@@ -27,8 +28,6 @@ import { restoredKinds } from '../../core/records/restored-kinds.ts'
 const notRestoredNames = new Set(
   [...restoredKinds.backup, ...restoredKinds.neither].map(({ prefix }) => prefix.split('/')[2]),
 )
-
-const epochsSkipped = 1_000_000
 
 export interface RestorePlan {
   readonly report: StateReport
@@ -62,10 +61,7 @@ function savedLabels(store: Store): Operation[] {
   })
 }
 
-/**
- * The machines' data may be newer than the snapshot. So no operation on volumes goes on, and each set skips the epochs
- * that the old cluster may have used since: their copies would count as the newest ones forever.
- */
+/** The machines' data may be newer than the snapshot. So no operation on volumes goes on, and each set begins a new epoch. */
 function resetVolumes(store: Store): void {
   const all = <T>(kind: Pick<RecordKind<T, []>, 'prefix' | 'read'>): T[] =>
     [...keysUnder(store, kind.prefix)].flatMap((key) => kind.read(store.get(key)!)?.value ?? [])
@@ -73,7 +69,7 @@ function resetVolumes(store: Store): void {
     if (operation) applyOperations(store, [keyspace.volumes.put(free, free.machine, free.name)])
   for (const set of all(keyspace.volumeSets))
     applyOperations(store, [
-      keyspace.volumeSets.put({ ...set, epoch: set.epoch + epochsSkipped }, set.id),
+      keyspace.volumeSets.put({ ...set, epoch: epochAfterRestore(set.epoch) }, set.id),
     ])
 }
 

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { type CleanupInput, cleanupOf, plainAsideOf } from '../../../src/core/volumes/cleanup.ts'
+import { epochAfterRestore } from '../../../src/core/volumes/snapshots.ts'
 import { a, b, c, nowMs, operation, operationId, set, setId, treeId } from './fixture.ts'
 
 /** What machine `a` does. */
@@ -109,4 +110,16 @@ t.test('the tree of a failover is marked, even if its machine returns much later
   t.has(after('failover').at(-1), { cause: 'takeover' })
   t.has(stepsOf(elsewhere), [{ cause: 'takeover' }])
   t.has(stepsOf({ trees: [tree] }), [{ cause: 'forgotten' }])
+})
+
+t.test('a copy from before the restore of a snapshot is set aside, not deleted', async (t) => {
+  const elsewhere = { owner: b, standbys: [c] }
+  t.same(cleanup({ snapshots, sets: [set({ ...elsewhere, epoch: 2 })] }), [
+    'deleteSnapshot 1-1-1',
+    'deleteSnapshot 1-2-2',
+  ])
+  t.same(cleanup({ snapshots, sets: [set({ ...elsewhere, epoch: epochAfterRestore(1) })] }), [
+    'deleteSnapshot 1-1-1',
+    'setSnapshotAside 1-2-2',
+  ])
 })

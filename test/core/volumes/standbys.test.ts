@@ -90,3 +90,10 @@ t.test('the loss includes the writes until the owner is fenced, or was seen off'
   t.equal(lossOf(snapshot, owner, times).lossMs, 40_000)
   t.equal(lossOf(snapshot, { ...owner, seenOff: true }, times).lossMs, 15_000)
 })
+
+t.test('a standby that has not joined a restored cluster yet keeps its copy', async (t) => {
+  const known = situation({ reports: {} })
+  const restored = { ...known, machine: (id: string) => (id === b ? undefined : known.machine(id)) }
+  t.same(chooseStandbys(set(), restored, []), [b])
+  t.same(chooseStandbys(set(), restored, [c]), [c, b], 'until its replacement has one')
+})

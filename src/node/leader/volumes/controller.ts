@@ -463,7 +463,9 @@ export class VolumeController {
     // A machine that must not have the data does not wait for its replacement, or for the end of an operation. But a rule
     // that the owner breaks too may be misspelt.
     const isRuleMet = withoutRefused([set.owner], situation).length > 0
-    const standbys = isRuleMet ? withoutRefused(set.standbys, situation) : set.standbys
+    const allowed = isRuleMet ? withoutRefused(set.standbys, situation) : set.standbys
+    // After the restore of a snapshot, the labels of a machine are unknown until it has joined.
+    const standbys = set.standbys.filter((id) => allowed.includes(id) || !situation.machine(id))
     if (standbys.length < set.standbys.length)
       return this.#commit({
         compare,
