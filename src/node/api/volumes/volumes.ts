@@ -4,10 +4,11 @@
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { statusOf } from '../../../base/machines/status.ts'
-import { volumes } from '../../../core/records/keyspace.ts'
+import { volumes, volumeSets } from '../../../core/records/keyspace.ts'
 import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
   type Decision,
@@ -211,9 +212,17 @@ async function decideForget(
     machine: row.machine,
   } as const
   const key = volumes.key(row.machine, name)
+  // A placed unit gets a new record at once, which must not find the set of the old data.
+  const sets = (await listRecords(context.store, volumeSets, 'local')).filter(
+    ({ value }) => value.owner === row.machine && value.volumes.includes(name),
+  )
+  const keys = [key, ...sets.map((set) => set.key)]
   return {
     value: [row],
-    compare: [unchanged(key, stored)],
-    then: [{ kind: 'delete', key }, putEvent(context, event)],
+    compare: [unchanged(key, stored), ...sets.map((set) => unchanged(set.key, set))],
+    then: [
+      ...keys.map((each) => ({ kind: 'delete', key: each }) as const),
+      putEvent(context, event),
+    ],
   }
 }
