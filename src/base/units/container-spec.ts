@@ -222,6 +222,9 @@ export interface IpamRange {
 /** Docker Compose's label for what belongs to a project. */
 export const projectLabel = 'com.docker.compose.project'
 
+/** The id of the cluster that has created the container. */
+export const clusterLabel = 'jangada.cluster'
+
 /** A container's label for each volume that its project declares as `external`, and so takes as it is. */
 export const externalVolumeLabel = (volume: string): string => `compose.external-volume.${volume}`
 

@@ -12,6 +12,7 @@ import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Attachment } from '../../base/network/overlay.ts'
 import { fnv1a } from '../../base/encoding/fnv.ts'
 import { containerNameOf } from '../../base/units/container-name.ts'
+import { clusterLabel } from '../../base/units/container-spec.ts'
 
 /** Every unit's container carries this label, in every cluster. */
 export const unitContainerLabel = { name: 'jangada.kind', value: 'unit' } as const
@@ -74,7 +75,7 @@ export const jobOf = ({
 export function writeLabels(owner: Ownership): Record<string, string> {
   return {
     [unitContainerLabel.name]: unitContainerLabel.value,
-    'jangada.cluster': owner.clusterId,
+    [clusterLabel]: owner.clusterId,
     'jangada.unit': owner.unit,
     'jangada.generation': String(owner.generation),
     'jangada.hash': owner.hash,
@@ -143,7 +144,7 @@ export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Owners
 
 /** Undefined when `writeLabels` did not write these labels. Labels alone do not prove ownership: see `ownerOf`. */
 export function readLabels(labels: Readonly<Record<string, string>>): Ownership | undefined {
-  const clusterId = labels['jangada.cluster']
+  const clusterId = labels[clusterLabel]
   const unit = labels['jangada.unit']
   const hash = labels['jangada.hash']
   const generation = readCount(labels['jangada.generation'])
@@ -201,7 +202,7 @@ export function labelHostUnitRequest(
   const Labels = {
     ...request.Labels,
     [unitContainerLabel.name]: unitContainerLabel.value,
-    'jangada.cluster': clusterId,
+    [clusterLabel]: clusterId,
     [hostUnitImageLabel]: imageId,
     [hostUnitLabel]: unit,
   }
@@ -214,7 +215,7 @@ export function labelHostUnitRequest(
 export function hostUnitOf(
   container: LabelledContainer & { readonly imageDigest: string },
 ): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
-  const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
+  const { [hostUnitLabel]: unit, [clusterLabel]: clusterId } = container.labels
   // Ignore the label if an agent created the container. In that case the label comes from the unit file or the image.
   if (unit === undefined || clusterId === undefined || ownerOf(container) !== undefined)
     return undefined

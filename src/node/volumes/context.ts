@@ -1,5 +1,5 @@
 /** What the parts that handle a machine's volume data share. */
-import type { MachineId, Revision } from '../../base/ids.ts'
+import type { ClusterId, MachineId, Revision } from '../../base/ids.ts'
 import type { PinnedImage } from '../../base/units/image-digests.ts'
 import { volumeOperations, volumeSets } from '../../core/records/keyspace.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
@@ -14,6 +14,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 
 export interface VolumeAgentOptions {
+  readonly clusterId: ClusterId
   readonly machineId: MachineId
   /** The parts of `ClusterCore` that are needed. */
   readonly core: {

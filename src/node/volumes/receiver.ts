@@ -155,6 +155,7 @@ export class VolumeReceiver {
     const set = this.#setOf(operation)
     if (kind === 'export' && set !== undefined) return
     if (from !== to) for (const name of volumes) await this.#awaitUnused(name, progress)
+    else if (kind !== 'export') for (const name of volumes) await this.#requireNoForeignUser(name)
     const hasCopy = set !== undefined && (await snapshotsOf(data, set.id)).length > 0
     if (kind === 'failover' && hasCopy) return
     if (kind === 'failover')
@@ -181,6 +182,14 @@ export class VolumeReceiver {
     }
     if (imported.length > 0) await this.#awaitUploads(operation, progress)
     if (set !== undefined) await this.#catchUp(operation, set, progress)
+  }
+
+  /** The engine replaces no volume that a container mounts, and the stop of the units removes only their own containers. */
+  async #requireNoForeignUser(name: string): Promise<void> {
+    const { data, clusterId } = this.#context
+    const { containers = [] } = (await data.describe(name, false)) ?? {}
+    const foreign = containers.filter((each) => each.clusterId !== clusterId)
+    requireUnused(name, { containers: foreign }, 'any')
   }
 
   /** A machine that has just returned may still have to stop and remove the old containers. */

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import path from 'node:path'
 import { EngineRefusal, JangadaError } from '../../base/errors.ts'
+import { clusterLabel } from '../../base/units/container-spec.ts'
 import type { VolumeDescription } from '../../ports/engine/volume-store.ts'
 import type { DockerConnection } from '../docker/connection.ts'
 import { isNotFoundError } from '../docker/errors.ts'
@@ -54,9 +55,10 @@ export class EngineVolumes {
       docker.listContainers({ all: true, filters: { volume: [name] }, abortSignal }),
     )
     return all
-      .map(({ Names, State }) => ({
+      .map(({ Names, State, Labels: labels }) => ({
         name: Names[0]?.slice(1) ?? '',
         isRunning: !['created', 'exited', 'dead'].includes(State),
+        clusterId: labels[clusterLabel],
       }))
       .filter((container) => container.name !== holderName(name))
   }

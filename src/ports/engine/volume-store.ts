@@ -131,5 +131,10 @@ export interface VolumeDescription {
   /** The space that the data takes on the disk; 0 unless it was measured. */
   readonly bytes: number
   /** The containers that mount the volume, except the one that holds it. */
-  readonly containers: readonly { readonly name: string; readonly isRunning: boolean }[]
+  readonly containers: readonly {
+    readonly name: string
+    readonly isRunning: boolean
+    /** The cluster that has created it, according to its labels. */
+    readonly clusterId?: string | undefined
+  }[]
 }

@@ -266,6 +266,45 @@ t.test(
   },
 )
 
+t.test('a forgotten volume starts empty on a machine that has lost its pool', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, 'VolumeCopies=1')
+  owner.losePower()
+  for (const { id } of owner.engine.all) owner.engine.removeContainer(id)
+  owner.engine.wipeVolumes()
+  owner.restorePower()
+  await until(
+    cluster,
+    'it is missing',
+    () => cluster.records.volumes.values[0]?.state === 'missing',
+  )
+  await cluster.runFor(5000)
+  await request(cluster, 'DELETE', '/v1/volumes/data')
+  t.equal(setOf(cluster), undefined, 'the set ends with the record')
+  t.equal((await untilWritten(cluster)).engine.volumes.read('data')?.length, 1)
+})
+
+t.test(
+  'a service keeps running while a foreign container keeps its volume out of the pool',
+  async (t) => {
+    const cluster = await startVolumeCluster()
+    const { engine } = await startWriter(cluster)
+    const running = engine.all.find(({ state }) => state === 'running')!.id
+    const spec = { Image: 'busybox:jangada', HostConfig: { Binds: ['data:/d:ro'] } }
+    const foreign = await settled(cluster, engine.create('peek', spec))
+    await deployWriter(cluster, 'VolumeCopies=1')
+    await cluster.runFor(60_000)
+    t.match(await eventMessages(cluster, 'volume.failed'), [/peek still uses volume data/])
+    t.match(
+      engine.all.find(({ id }) => id === running),
+      { state: 'running' },
+    )
+    engine.removeContainer(foreign)
+    await until(cluster, 'it is in the pool', () => setOf(cluster))
+    await untilWritten(cluster)
+  },
+)
+
 t.test('the controller goes on when a volume is removed just after an operation', async (t) => {
   const cluster = await startVolumeCluster()
   await startWriter(cluster, 'VolumeCopies=2')

@@ -7,7 +7,7 @@ import type {
   ContainerHealth,
   ImageFacts,
 } from '../../../../src/base/units/engine-facts.ts'
-import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
+import { clusterLabel, type ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { EngineRefusal, isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
 import type { OutputLine } from '../../../../src/base/logs/output-lines.ts'
 import type { SeededRandom } from '../../../support/random.ts'
@@ -22,6 +22,7 @@ import type {
   LogOptions,
   VolumeFacts,
 } from '../../../../src/ports/engine/containers.ts'
+import type { VolumeDescription } from '../../../../src/ports/engine/volume-store.ts'
 import type { ResourceUsage } from '../../../../src/ports/usage.ts'
 import type { DiskSpace, PullOptions, RegistryImage } from '../../../../src/ports/engine/images.ts'
 import { dataPathsOf } from '../../../../src/core/units/data-paths.ts'
@@ -254,11 +255,15 @@ export class SimulatedEngine implements Containers {
   }
 
   /** The containers that mount the volume. Throws while the engine is down. */
-  usersOf(volume: string): { name: string; isRunning: boolean }[] {
+  usersOf(volume: string): VolumeDescription['containers'] {
     if (!this.#reportsEvents) throw engineDownError()
     return [...this.#containers.values()]
       .filter(({ spec }) => localVolumesOf(spec.HostConfig ?? {}).includes(volume))
-      .map(({ name, state }) => ({ name, isRunning: state === 'running' }))
+      .map(({ name, state, spec }) => ({
+        name,
+        isRunning: state === 'running',
+        clusterId: spec.Labels?.[clusterLabel],
+      }))
   }
 
   get volumes(): VolumeDisk {
