@@ -15,6 +15,7 @@ import {
 } from '../../base/units/run.ts'
 import { isDoneHook, isPastHooks, type Ownership, preStartOf } from './labels.ts'
 import {
+  countsAsRestart,
   describeFailedCheck,
   hookRetryMsMin,
   isFailedHook,
@@ -600,6 +601,7 @@ function failuresAfter(
   rules: UnitRules,
 ): number {
   if (!isFailedRun(result, rules.ignoreFailure)) return 0
+  if (!countsAsRestart(result)) return earlierFailures + 1
   return ranMs < rules.startLimit.resetAfterMs ? earlierFailures + 1 : 1
 }
 

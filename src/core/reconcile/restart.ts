@@ -85,6 +85,18 @@ export const reportedRunOf = (result: RunResult): Run | undefined =>
 export const countsAsRestart = (result: RunResult): boolean =>
   !isFailedPull(result) && !(result.kind === 'start-failed' && result.fault === 'machine')
 
+/** The default of `StartLimitBurst=`. */
+const triesOnMachineMax = 5
+
+/**
+ * The number of failures in a row after which another machine should try the unit. The start limit says how often the unit
+ * itself may fail. However high it is, it does not keep the unit on a machine that cannot start it.
+ */
+export function failuresUntilMove(result: RunResult, { startLimit, mayMove }: UnitRules): number {
+  if (countsAsRestart(result) || mayMove !== true) return startLimit.burst
+  return Math.min(startLimit.burst, triesOnMachineMax)
+}
+
 export const isFailedHook = (result: RunResult | undefined): boolean =>
   (result?.kind === 'exited' || result?.kind === 'start-failed') && result.hook !== undefined
 

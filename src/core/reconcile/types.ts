@@ -17,6 +17,8 @@ export interface UnitRules {
    * resets the count.
    */
   readonly startLimit: { readonly burst: number; readonly resetAfterMs: number }
+  /** Another machine could take over this unit alone. */
+  readonly mayMove?: boolean
   /** An exit with an error counts as a success. */
   readonly ignoreFailure: boolean
   readonly after: readonly string[]

@@ -12,6 +12,7 @@ import {
   describeFailedCheck,
   describeRunResult,
   endOfRun,
+  failuresUntilMove,
   isFailedHook,
   isFailedPull,
   remainsActive,
@@ -255,7 +256,7 @@ export function restarting(
   inMs: number,
 ): UnitState {
   const unitState = ended(view, result, rules)
-  if ((view.history?.failures ?? 0) >= rules.startLimit.burst) {
+  if ((view.history?.failures ?? 0) >= failuresUntilMove(result, rules)) {
     const isImageFailure = result.kind === 'start-failed' && result.isImageFailure
     // There is no outlook, because this machine alone does not decide about the next try.
     return { ...unitState, crashLoop: isImageFailure ? 'image' : 'run' }

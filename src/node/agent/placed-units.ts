@@ -318,6 +318,7 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   restart: spec.restart,
   restartDelayMs: spec.restartDelayMs,
   startLimit: spec.placement.global || spec.job ? noStartLimit : spec.startLimit,
+  mayMove: !spec.placement.global && spec.job === undefined && spec.placement.group === undefined,
   isJobInstance: spec.job !== undefined,
   autoRemoves: spec.autoRemoves === true,
   hasStartHooks: hasStartHooks(spec),

@@ -2,7 +2,7 @@
  * Compose updates that go wrong, with the real commands against a simulated cluster. A failed update must not take a
  * healthy service down. `test/core/rollout/testdata` has more cases of the rules.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
@@ -93,7 +93,7 @@ async function startShop(t: Test, deploy: object, options = '') {
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   t.has(await up(web('v1', deploy), options), { code: 0 })
   fewestHealthy = Infinity
-  return { cluster, compose, up, healthyVersions, fewestHealthy: () => fewestHealthy }
+  return { cluster, directory, compose, up, healthyVersions, fewestHealthy: () => fewestHealthy }
 }
 
 for (const spread of ['--spread', '--no-spread']) {
@@ -746,3 +746,23 @@ t.test('a pull that fails on a full disk pauses the update, and rolls nothing ba
   t.match(await request(cluster, 'GET', '/v1/services'), { services: [{ phase: 'paused' }] })
   t.equal(fewestHealthy(), 3)
 })
+
+for (const step of ['store its files', 'get its image', 'create its container'] as const) {
+  t.test(`a replica leaves a machine that cannot ${step}`, async (t) => {
+    const { cluster, directory, up, healthyVersions } = await startShop(t, pauses, '--spread')
+    mkdirSync(path.join(directory, 'conf'))
+    writeFileSync(path.join(directory, 'conf', 'app.ini'), 'debug=1')
+    const sick = cluster.machines[1]!
+    const full = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
+    if (step === 'store its files') sick.blobDirectories.unpack = full
+    if (step === 'create its container') sick.engine.create = full
+    for (const machine of cluster.machines) {
+      if (machine !== sick || step !== 'get its image') machine.engine.imageStore.add('api:1')
+    }
+    const settings = { image: 'api:1', pull_policy: 'never', restart: 'always' }
+    const api = web('api', {}, { ...settings, volumes: ['./conf:/conf:ro'] })
+    t.has(await up(web('v1', pauses), '--spread --no-wait', { api }), { code: 0 })
+    t.ok(await cluster.runUntil(() => healthyVersions().length === 6, 60_000))
+    t.match(await eventMessages(cluster, 'unit.crash-loop'), [/fails repeatedly on m2/])
+  })
+}

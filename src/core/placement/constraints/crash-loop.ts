@@ -1,7 +1,7 @@
 /**
  * Crash loops. A unit that keeps failing on one machine is retried on another machine, after a longer
  * pause each time. After too many failures it hits the start limit and waits for an operator. A unit that is
- * only waiting for its image never hits the start limit, because registries recover.
+ * only waiting for its image, or for a working machine, never hits the start limit, because registries and machines recover.
  */
 import type { MachineId } from '../../../base/ids.ts'
 import type { CrashRecord } from '../../records/schemas/unit.ts'
@@ -63,7 +63,8 @@ export function afterCrash(
     hash,
     failures: failures.slice(-placementsUntilStartLimit),
     untilMs: nowMs + pauseMs,
-    startLimitHit: kind === 'run' && failures.length >= placementsUntilStartLimit,
+    startLimitHit:
+      kind === 'run' && !isMachineFault && failures.length >= placementsUntilStartLimit,
     ...(isMachineFault && { isMachineFault }),
     message,
   }

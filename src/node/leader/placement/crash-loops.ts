@@ -17,7 +17,7 @@ import type { Operation } from '../../../core/store/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { containerUnitOf, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/report-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
@@ -88,14 +88,18 @@ export class CrashLoops {
     const followers = await this.#followersOf(machine, unit)
     const isReplacement = state.final === true && this.#otherPlacements(unit, machine).length > 0
     if (followers.length > 0 && !isReplacement) return
+    const kind = state.crashLoop ?? 'run'
+    const isMachineFault = startFaultOf(state) === 'machine'
+    // The registry or the machine may recover, but data that a move leaves behind is lost.
+    const mayRecover = kind === 'image' || isMachineFault
+    if (mayRecover && !isReplacement && (await this.#hasKeptVolumes(state))) return
     const nowMs = clock.wallMs()
     const previousCrash = await readLocalRecord(store, crashes, unit)
-    const kind = state.crashLoop ?? 'run'
     const failure = {
       machine: machine as MachineId,
       hash,
       kind,
-      isMachineFault: startFaultOf(state) === 'machine',
+      isMachineFault,
       message: state.message,
     }
     const newCrash = afterCrash(unit, previousCrash?.value, failure, nowMs)
@@ -114,6 +118,14 @@ export class CrashLoops {
       otherwise: [],
       term: this.#leaderTerm.term,
     })
+  }
+
+  /** Whether the unit has data of `KeepAnonymousVolumes=` on its machine. */
+  async #hasKeptVolumes({ unit, anonymousVolumePaths }: UnitStateRecord): Promise<boolean> {
+    if (anonymousVolumePaths === undefined) return false
+    const record = await readUnit(this.#context.store, unit)
+    if (record === undefined) return false
+    return containerUnitOf(unit, record.value.file)?.keepsAnonymousVolumes === true
   }
 
   /**

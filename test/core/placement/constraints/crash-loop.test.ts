@@ -46,6 +46,11 @@ t.test(
   },
 )
 
+t.test('a unit does not hit the start limit because of a broken machine', async (t) => {
+  const earlier = crashed(placementsUntilStartLimit - 1, 'run')
+  t.notOk(afterCrash('x', earlier, { ...crash(a), isMachineFault: true }, 100).startLimitHit)
+})
+
 t.test('a crash loop is forgotten after an hour, and when the unit file changes', async (t) => {
   const first = afterCrash('x', undefined, crash(a), 0)
   const second = afterCrash('x', first, crash(b), 1000)

@@ -94,3 +94,20 @@ t.test('a failed replacement is removed, however many followers it has', async (
   await report()
   t.equal(await read(placements, ids.n1, 'web.service'), undefined)
 })
+
+t.test('a unit leaves its kept volumes behind only for failures of its own', async (t) => {
+  const { node, loops, read, place, report } = await startLeader()
+  const isPlacedAfter = async (unit: string, keeps: boolean, crashLoop: 'run' | 'image') => {
+    const file = `[Service]\nExecStart=/usr/bin/docker run busybox\n[X-Fleet]\nKeepAnonymousVolumes=${keeps}\n`
+    await node.ask('PUT', `/v1/units/${unit}`, { file, desired: 'launched' })
+    place(unit)
+    const state = { ...loop, crashLoop, anonymousVolumePaths: ['/data'] }
+    node.store.put(putUnitState(node, unit, ids.n1, state))
+    loops.receive(ids.n1, [{ kind: 'state', state: (await read(states, ids.n1, unit))! }])
+    await report()
+    return (await read(placements, ids.n1, unit)) !== undefined
+  }
+  t.ok(await isPlacedAfter('db.service', true, 'image'))
+  t.notOk(await isPlacedAfter('bad.service', true, 'run'))
+  t.notOk(await isPlacedAfter('cache.service', false, 'image'))
+})
