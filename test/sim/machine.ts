@@ -24,6 +24,7 @@ import {
 import type { MachineFacts } from '../../src/node/enrol/messages.ts'
 import { createFirstMember, type MemberSizes } from '../../src/node/replica/local-replica.ts'
 import type { Crypto, KeyPair } from '../../src/ports/crypto.ts'
+import type { DiskSpace } from '../../src/ports/engine/images.ts'
 import type { Disk } from '../../src/ports/files/disk.ts'
 import { SimulatedClock } from './ports/clock.ts'
 import { SimulatedDisk } from './ports/disk/disk.ts'
@@ -180,6 +181,8 @@ export class SimulatedMachine {
   mountPoints: readonly string[] | undefined
   /** What the host says about each path. */
   readonly paths = new Map<string, 'durable' | 'missing'>()
+  /** The file system of the state directory; undefined when it cannot be measured. */
+  stateDiskSpace: DiskSpace | undefined
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
@@ -349,6 +352,7 @@ export class SimulatedMachine {
       notifier: this.#environment.receivers.connect(this.name, clock),
       acme: this.#environment.ca.connect(clock),
       urlReader: this.#environment.urls.connect(clock),
+      stateDiskSpace: async () => this.stateDiskSpace,
       foreignDhcpServer: () => this.foreignDhcpServer,
       dhcpSubnets: () => this.dhcpSubnets,
       imageDate: this.imageDate,

@@ -17,6 +17,7 @@ import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-fil
 import type { NodeLogs } from '../../src/node/logs/node-logs.ts'
 import type { AgentPorts, Engine, NodePorts } from '../../src/node/node-ports.ts'
 import type { BlobDirectories, ImageArchives } from '../../src/ports/files/blobs.ts'
+import type { DiskSpace } from '../../src/ports/engine/images.ts'
 import type { BmcClient } from '../../src/ports/network/bmc.ts'
 import type { WakeTarget } from '../../src/node/power/send-wake.ts'
 import type { MemberSizes } from '../../src/node/replica/local-replica.ts'
@@ -139,6 +140,7 @@ export interface ProcessOptions {
   readonly bmcClient: BmcClient
   readonly proposedBmc: () => string | undefined
   readonly smbiosUuid: string
+  readonly stateDiskSpace: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer: () => ForeignServer | undefined
   readonly imageDate: string | undefined
   readonly dhcpSubnets: () => readonly DhcpSubnetRecord[]
@@ -347,7 +349,7 @@ export class SimulatedProcess {
   #agentPorts({ keyHash }: KeyPair): AgentPorts {
     const { machine, system, program, imageDate, architecture, featureLevel } = this.#options
     const { fencer, floatingDevice, secretFiles, proxyFiles } = this.#options
-    const { foreignDhcpServer, dhcpSubnets, proposedBmc } = this.#options
+    const { foreignDhcpServer, dhcpSubnets, proposedBmc, stateDiskSpace } = this.#options
     return {
       facts: {
         name: machine.name,
@@ -371,6 +373,7 @@ export class SimulatedProcess {
       secretFiles,
       proxyFiles,
       accessLogFiles: this.#options.accessLogFiles,
+      stateDiskSpace,
       foreignDhcpServer,
       dhcpSubnets,
       proposedBmc,

@@ -1,7 +1,6 @@
 /**
  * `DiskFillingUp`: the file system of the engine or of the state directory will soon be full. It is an early warning,
- * and has no effect on placement. If the engine's disk fills up further, `DiskPressure` or `InodePressure` becomes
- * active.
+ * and has no effect on placement. If the disk fills up further, `DiskPressure` or `InodePressure` becomes active.
  */
 import type { DiskUse } from './disk-pressure.ts'
 import {

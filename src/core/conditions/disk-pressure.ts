@@ -1,7 +1,7 @@
 /**
- * `DiskPressure` and `InodePressure`: the file system with the engine's images has almost no free bytes, or
- * almost no free inodes. The removal of unused images (`core/image-gc`) starts at a much lower level, so these
- * conditions mean that removing images did not free enough.
+ * `DiskPressure` and `InodePressure`: the file system with the engine's images, or with the state directory, has almost
+ * no free bytes, or almost no free inodes. The removal of unused images (`core/image-gc`) starts at a much lower level,
+ * so these conditions mean that removing images did not free enough.
  */
 import {
   type ActiveCondition,
@@ -16,7 +16,7 @@ import {
 export const diskThreshold: Threshold = {
   beginsAt: 95,
   endsBelow: 90,
-  // The agent checks the disk only once a minute and after each pull, so one measurement is enough.
+  // The agent checks the engine's disk only once a minute and after each pull, so one measurement is enough.
   beginsAfterMs: 0,
   endsAfterMs: 0,
 }
@@ -29,18 +29,29 @@ export interface DiskUse {
   readonly inodesPercent: number
 }
 
+/** `engine` has the container engine's data. `state` has the state directory, with the files of units and the results of rows. */
+export type DiskName = 'engine' | 'state'
+
 export interface DiskState {
+  readonly disk: DiskName
   readonly bytes: LevelState
   readonly inodes: LevelState
   readonly conditions: readonly ActiveCondition[]
 }
 
-export function initialDiskState(known: readonly ActiveCondition[]): DiskState {
-  // `kernel-resources.ts` has another reason for `DiskPressure`.
-  const conditions = known.filter(
-    ({ reason }) => reason === 'DiskFull' || reason === 'InodesUsedUp',
-  )
+/** A restarted node tells the disks apart by these. `kernel-resources.ts` has another reason for `DiskPressure`. */
+const reasons = {
+  engine: { bytes: 'DiskFull', inodes: 'InodesUsedUp' },
+  state: { bytes: 'StateDiskFull', inodes: 'StateInodesUsedUp' },
+} as const
+
+export const isPressureOn = (disk: DiskName, { reason }: { readonly reason: string }): boolean =>
+  reason === reasons[disk].bytes || reason === reasons[disk].inodes
+
+export function initialDiskState(disk: DiskName, known: readonly ActiveCondition[]): DiskState {
+  const conditions = known.filter((each) => isPressureOn(disk, each))
   return {
+    disk,
     bytes: levelOf(findCondition(conditions, 'DiskPressure')),
     inodes: levelOf(findCondition(conditions, 'InodePressure')),
     conditions,
@@ -54,29 +65,40 @@ export function updateDiskPressure(
   nowMs: number,
   name: string,
 ): DiskState {
+  const { disk } = previous
   const bytes = updateLevel(previous.bytes, use.bytesPercent, diskThreshold, nowMs)
   const inodes = updateLevel(previous.inodes, use.inodesPercent, diskThreshold, nowMs)
   const previousCondition = (type: ActiveCondition['type']): ActiveCondition | undefined =>
     findCondition(previous.conditions, type)
   const conditions = [
-    ...(bytes.isHigh ? [previousCondition('DiskPressure') ?? diskFull(use, name)] : []),
-    ...(inodes.isHigh ? [previousCondition('InodePressure') ?? inodesUsedUp(use, name)] : []),
+    ...(bytes.isHigh ? [previousCondition('DiskPressure') ?? diskFull(disk, use, name)] : []),
+    ...(inodes.isHigh ? [previousCondition('InodePressure') ?? inodesUsedUp(disk, use, name)] : []),
   ]
-  return { bytes, inodes, conditions }
+  return { disk, bytes, inodes, conditions }
 }
 
-const diskFull = ({ path, bytesPercent }: DiskUse, name: string): ActiveCondition => ({
-  type: 'DiskPressure',
-  reason: 'DiskFull',
-  message: `${Math.floor(bytesPercent)} % of the disk at ${path} on ${name} is in use, after images that no unit needs were removed`,
-  remedy: `run "docker system df" and "du -xsh ${path}/*" on that machine to find what uses the space`,
-})
+function diskFull(disk: DiskName, { path, bytesPercent }: DiskUse, name: string): ActiveCondition {
+  const engineCommand = disk === 'engine' ? '"docker system df" and ' : ''
+  return {
+    type: 'DiskPressure',
+    reason: reasons[disk].bytes,
+    message: `${Math.floor(bytesPercent)} % of the disk at ${path} on ${name} is in use${removalText(disk)}`,
+    remedy: `run ${engineCommand}"du -xsh ${path}/*" on that machine to find what uses the space`,
+  }
+}
 
-const inodesUsedUp = ({ path, inodesPercent }: DiskUse, name: string): ActiveCondition => ({
+const inodesUsedUp = (
+  disk: DiskName,
+  { path, inodesPercent }: DiskUse,
+  name: string,
+): ActiveCondition => ({
   type: 'InodePressure',
-  reason: 'InodesUsedUp',
+  reason: reasons[disk].inodes,
   message:
-    `${Math.floor(inodesPercent)} % of the inodes at ${path} on ${name} are in use, after images that no unit needs ` +
-    'were removed: new files cannot be created although there is free space',
+    `${Math.floor(inodesPercent)} % of the inodes at ${path} on ${name} are in use${removalText(disk)}: ` +
+    'new files cannot be created although there is free space',
   remedy: `run "du --inodes -xs ${path}/*" on that machine to find the files`,
 })
+
+const removalText = (disk: DiskName): string =>
+  disk === 'engine' ? ', after images that no unit needs were removed' : ''

@@ -14,7 +14,7 @@ import {
 t.test(
   'pressure on bytes or inodes begins at the limit, and ends only well below it',
   async (t) => {
-    let disk = initialDiskState([])
+    let disk = initialDiskState('engine', [])
     const update = (bytesPercent: number, inodesPercent: number): string[] => {
       disk = updateDiskPressure(
         disk,
@@ -70,8 +70,8 @@ t.test('a full /run is disk pressure, and a restart tells it from a full disk', 
   for (const nowMs of [0, 10_000]) run = updateKernelResources(run, full, nowMs, 'n1')
   t.match(run.conditions, [{ type: 'DiskPressure' }])
   const use = { path: '/', bytesPercent: 99, inodesPercent: 0 }
-  const disk = updateDiskPressure(initialDiskState([]), use, 0, 'n1')
+  const disk = updateDiskPressure(initialDiskState('engine', []), use, 0, 'n1')
   const known = [...disk.conditions, ...run.conditions]
   t.same(initialKernelResourcesState(known).conditions, run.conditions)
-  t.same(initialDiskState(known).conditions, disk.conditions)
+  t.same(initialDiskState('engine', known).conditions, disk.conditions)
 })

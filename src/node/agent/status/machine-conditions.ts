@@ -7,6 +7,7 @@ import { describeError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
 import { initialFillingState, updateDiskFilling } from '../../../core/conditions/disk-filling-up.ts'
 import {
+  type DiskName,
   type DiskUse,
   updateDiskPressure,
   initialDiskState,
@@ -112,15 +113,15 @@ export interface MachineConditionsOptions {
   readonly onChange: () => void
 }
 
-/** `engine` is the disk with the container engine's data; `state` is the disk with the state directory. */
-type DiskName = 'engine' | 'state'
-
 export class MachineConditions {
   readonly #options: MachineConditionsOptions
   readonly #restarts: EngineRestarts
   readonly #startedMs: number
   #engine = initialEngineState([])
-  #engineDiskPressure = initialDiskState([])
+  readonly #diskPressure = {
+    engine: initialDiskState('engine', []),
+    state: initialDiskState('state', []),
+  }
   readonly #diskFillingUp = { engine: initialFillingState([]), state: initialFillingState([]) }
   #memory = initialMemoryState([])
   #overload = initialOverloadState([])
@@ -175,7 +176,8 @@ export class MachineConditions {
       const { failures } = this.#engine
       this.#engine = { ...initialEngineState(added), failures, hasStarted: failures > 0 }
     }
-    this.#engineDiskPressure = initialDiskState(known)
+    this.#diskPressure.engine = initialDiskState('engine', known)
+    this.#diskPressure.state = initialDiskState('state', known)
     // The record does not say which of the two disks is filling up.
     this.#diskFillingUp.engine = initialFillingState(known)
     this.#diskFillingUp.state = initialFillingState(known)
@@ -206,26 +208,17 @@ export class MachineConditions {
   }
 
   /** Updates the condition of the engine's disk. `images/gc.ts` measures its space. */
-  updateEngineDisk(disk: DiskSpace): void {
-    const { clock, name } = this.#options
-    this.#engineDiskPressure = updateDiskPressure(
-      this.#engineDiskPressure,
-      toDiskUse(disk),
-      clock.monotonicMs(),
-      name,
-    )
-    this.#updateFilling('engine', disk)
+  updateEngineDisk(space: DiskSpace): void {
+    this.#updateDisk('engine', space)
     this.#updateIfKnown()
   }
 
-  #updateFilling(which: DiskName, disk: DiskSpace): void {
+  #updateDisk(disk: DiskName, space: DiskSpace): void {
     const { clock, name } = this.#options
-    this.#diskFillingUp[which] = updateDiskFilling(
-      this.#diskFillingUp[which],
-      toDiskUse(disk),
-      clock.monotonicMs(),
-      name,
-    )
+    const use = toDiskUse(space)
+    const nowMs = clock.monotonicMs()
+    this.#diskPressure[disk] = updateDiskPressure(this.#diskPressure[disk], use, nowMs, name)
+    this.#diskFillingUp[disk] = updateDiskFilling(this.#diskFillingUp[disk], use, nowMs, name)
   }
 
   /**
@@ -311,8 +304,10 @@ export class MachineConditions {
       const missing = await missingMounts().catch(() => undefined)
       if (missing !== undefined) this.#mountsCondition = missingMountCondition(missing, name)
       const space = await this.#options.stateDiskSpace?.()
-      if (space === undefined) this.#diskFillingUp.state = initialFillingState([])
-      else this.#updateFilling('state', space)
+      if (space === undefined) {
+        this.#diskPressure.state = initialDiskState('state', [])
+        this.#diskFillingUp.state = initialFillingState([])
+      } else this.#updateDisk('state', space)
     })
     void this.#checkPool(nowMs)
     for (const check of checks) await this.#safely(check)
@@ -456,6 +451,10 @@ export class MachineConditions {
   #update(): void {
     const { log, metrics, onChange, name } = this.#options
     const foreignServer = this.#options.foreignDhcpServer?.()
+    const pressure = [
+      ...this.#diskPressure.engine.conditions,
+      ...this.#diskPressure.state.conditions,
+    ]
     const filling = this.#diskFillingUp.engine.condition ?? this.#diskFillingUp.state.condition
     const unsupported = this.#options.unsupportedEngine?.()
     const hasEngineAnswered = this.#options.enginePath() !== undefined
@@ -468,10 +467,8 @@ export class MachineConditions {
       this.#readOnlyFilesystemCondition,
       this.#poolCondition,
       this.#mountsCondition,
-      // The early warning `DiskFillingUp` is redundant once the disk is under pressure.
-      ...(this.#engineDiskPressure.conditions.length > 0
-        ? this.#engineDiskPressure.conditions
-        : [filling]),
+      // The early warning `DiskFillingUp` is redundant once a disk is under pressure.
+      ...(pressure.length > 0 ? pressure : [filling]),
       this.#memory.condition,
       ...this.#kernelResources.conditions,
       // An unsupported engine has other rules than those that the check looks for.

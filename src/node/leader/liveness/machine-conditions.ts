@@ -13,6 +13,7 @@ import {
   updateClockErrors,
   type ClockStates,
 } from '../../../core/conditions/clock-in-sync.ts'
+import { isPressureOn } from '../../../core/conditions/disk-pressure.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import {
   type ConditionRecord,
@@ -181,7 +182,7 @@ export class MachineConditions {
         putEvent(this.#context, {
           kind: 'machine.condition',
           severity: 'warning',
-          code: codeByCondition[condition.type] ?? '',
+          code: codeOf(condition),
           message: withRemedy(condition),
           machine: id,
         }),
@@ -201,10 +202,9 @@ export class MachineConditions {
 const isAgentCondition = ({ type }: ReportedCondition): boolean =>
   type !== 'ClockInSync' && type !== 'Flapping'
 
-const codeByCondition: Readonly<Record<string, string>> = {
-  EngineReady: 'JGD_ENGINE_DOWN',
-  DiskPressure: 'JGD_ENGINE_DISK',
-  InodePressure: 'JGD_ENGINE_DISK',
+function codeOf(condition: ConditionRecord): string {
+  if (condition.type === 'EngineReady') return 'JGD_ENGINE_DOWN'
+  return isPressureOn('engine', condition) ? 'JGD_ENGINE_DISK' : ''
 }
 
 const areSameConditions = (a: readonly ConditionRecord[], b: readonly ConditionRecord[]): boolean =>

@@ -203,3 +203,41 @@ t.test('a machine that is excluded again and again causes one event', async (t) 
   await waitForExclusion(cluster)
   t.equal((await eventMessages(cluster, 'job.machine-excluded')).length, 1)
 })
+
+/** Fills the disk with the results directories, and waits until the cluster knows. */
+async function fillStateDisk(cluster: SimulatedCluster, machine: SimulatedMachine): Promise<void> {
+  const inodes = { totalInodes: 0, freeInodes: 0 }
+  machine.stateDiskSpace = { path: '/var/lib/jangada', totalBytes: 1e9, freeBytes: 0, ...inodes }
+  const isKnown = () => cluster.records.machines.values.some(({ conditions }) => conditions?.length)
+  if (!(await cluster.runUntil(isKnown, 30_000))) throw new Error('no condition is reported')
+}
+
+t.test('rows avoid a machine whose state disk is full, also across its restart', async (t) => {
+  const cluster = await startWithOneVoter(3)
+  const sick = nonLeaders(cluster)[0]!
+  await fillStateDisk(cluster, sick)
+  sick.engine.programOf = () => [{ kind: 'exit', code: 1 }]
+  await startJob(cluster, 'load', { file: jobFile('sleep 1'), table: range(12) })
+  t.has(await waitForJob(cluster, 'load', hasEnded), { state: 'succeeded' })
+  sick.stateDiskSpace = { ...sick.stateDiskSpace!, freeBytes: 8e7 }
+  sick.crash()
+  sick.start()
+  await cluster.runFor(15_000)
+  const events = () => eventMessages(cluster, 'machine.condition')
+  t.match(await events(), { 0: /100 % of the disk at \/var\/lib\/jangada/, length: 1 })
+  sick.stateDiskSpace = { ...sick.stateDiskSpace, freeBytes: 5e8 }
+  await cluster.runFor(15_000)
+  t.match(await events(), { 1: /no longer has the condition DiskPressure/, length: 2 })
+})
+
+t.test('a full state disk gets no further rows, and its running rows finish', async (t) => {
+  const cluster = await startWithOneVoter(3)
+  const sick = nonLeaders(cluster)[0]!
+  await startJob(cluster, 'load', { file: jobFile('sleep 20'), table: range(12), parallel: 3 })
+  await cluster.runUntil(() => sick.engine.starts === 1, 10_000)
+  await fillStateDisk(cluster, sick)
+  t.has(await waitForJob(cluster, 'load', hasEnded, 200_000), { state: 'succeeded' })
+  t.equal(sick.engine.starts, 1)
+  const results = await resultsOf(cluster, 'load')
+  t.equal(results.filter(({ machine }) => machine === sick.id).length, 1)
+})
