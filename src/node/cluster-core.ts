@@ -193,6 +193,8 @@ export class ClusterCore {
   readonly #claims = new IdentityClaims()
   /** True if a node has passed the identity check since the kernel started, before this process. */
   #isRestart = false
+  /** True while this machine's member has no leader, and the other members refuse its key (`replica/removal.ts`). */
+  #isKeyRefused = false
   readonly #remoteStore: RemoteStore
   readonly #listedKeys: ListedKeys
   readonly #members: RecordView<MemberRecord, [string]>
@@ -230,8 +232,8 @@ export class ClusterCore {
     })
     this.#gate = this.#createGate()
     this.#replica = this.#createReplica()
-    this.#remoteStore = this.#createRemoteStore()
-    this.store = new SwitchingStore(() => this.#replica.store, this.#remoteStore)
+    this.#remoteStore = this.#createRemoteStore(() => !this.#isKeyRefused)
+    this.store = new SwitchingStore(() => this.#trustedMemberStore, this.#remoteStore)
     this.relay = new HeartbeatRelay({
       store: () => this.#replica.store,
       connections: this.connections,
@@ -260,13 +262,18 @@ export class ClusterCore {
     this.handlers.add(this.#ownHandlers())
   }
 
+  /** The copy on a removed machine would show a cluster that has lost its quorum. */
+  get #trustedMemberStore(): MemberStore | undefined {
+    return this.#isKeyRefused ? undefined : this.#replica.store
+  }
+
   #createAlerting(clusterKeys: ClusterKeys): Alerting {
     const { machineId: id, webPort } = this.#options
     return new Alerting({
       ...this.#options,
       clusterKeys,
       store: this.store,
-      memberStore: () => this.#replica.store,
+      memberStore: () => this.#trustedMemberStore,
       memberStarted: this.memberStarted,
       machine: () => ({ id, name: this.#ownName }),
       url: () => `http://${this.address}:${webPort}/`,
@@ -286,7 +293,7 @@ export class ClusterCore {
     })
   }
 
-  #createRemoteStore(): RemoteStore {
+  #createRemoteStore(asksOwnMember: () => boolean): RemoteStore {
     const { clock, entropy, machineId: ownMachineId } = this.#options
     return new RemoteStore({
       connections: this.connections,
@@ -294,7 +301,9 @@ export class ClusterCore {
       entropy,
       // Reads and watches share a connection with the heartbeats.
       peers: () =>
-        spreadTargets(this.#heartbeatTargets(), ownMachineId).map(({ machine }) => machine),
+        spreadTargets(this.#heartbeatTargets(), ownMachineId)
+          .map(({ machine }) => machine)
+          .filter((machine) => machine !== ownMachineId || asksOwnMember()),
     })
   }
 
@@ -469,7 +478,13 @@ export class ClusterCore {
       void parseUnitFilesAhead({ ...shared, store: localStore })
       void this.connections.probeUnreached(() => this.machines.readyIds, signal)
       void searchRecoveredCluster(this.#secondClusterContext(), signal)
-      void leaveWhenRemoved({ ...shared, localStore, otherMembers: this.#remoteStore, onRemoved })
+      void leaveWhenRemoved({
+        ...shared,
+        localStore,
+        otherMembers: this.#createRemoteStore(() => false),
+        onRemoved,
+        onChecked: (isKeyRefused) => (this.#isKeyRefused = isKeyRefused),
+      })
     })
   }
 

@@ -23,7 +23,7 @@ export function noMemberError(cause: unknown): JangadaError {
   const why = cause === undefined ? 'no member is known' : describeError(cause)
   const hintOfCause = isJangadaError(cause) ? cause.hint : undefined
   const hint = isKeyRefusal(cause)
-    ? 'this machine was removed from the cluster. To join it again: jangada docs machines'
+    ? 'this machine was removed from the cluster. Stop its node, or empty its state directory and join it again: jangada docs machines'
     : hintOfCause
   return new JangadaError('JGD_UNREACHABLE', `no member answers: ${why}`, { cause, hint })
 }

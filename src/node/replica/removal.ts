@@ -6,11 +6,15 @@
  * A member that has lost contact with the leader therefore reads its own record through the other members. A member's
  * record is written before the member enters the configuration and deleted only after it has left, and its id is never
  * reused. If a linearizable read does not find the record, the member has been removed permanently.
+ *
+ * If the whole machine was removed, the other members refuse its key, so it cannot read that record. A refused handshake
+ * is too little proof to set a voter's log aside. The member stays, and the node only stops trusting its copy.
  */
 import { describeError } from '../../base/errors.ts'
 import { members } from '../../core/records/keyspace.ts'
 import { type Clock, Sleeper, untilTickMs } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
+import { isKeyRefusal } from './errors.ts'
 import type { MemberStore } from './store/member-store.ts'
 import type { StoreAccess } from './store-access.ts'
 
@@ -34,26 +38,33 @@ export interface RemovalOptions {
   readonly signal: AbortSignal
   /** Called when the member was removed, to close its replica. */
   readonly onRemoved: () => Promise<void>
+  /** Called after each check, with whether the other members have refused this machine's key. */
+  readonly onChecked: (isKeyRefused: boolean) => void
 }
 
 /** Runs until `signal` aborts. Never rejects. */
 export async function leaveWhenRemoved(options: RemovalOptions): Promise<void> {
-  const { localStore, otherMembers, clock, log, signal, onRemoved } = options
+  const { localStore, otherMembers, clock, log, signal, onRemoved, onChecked } = options
   const sleeper = new Sleeper(clock, signal)
   while (!signal.aborted) {
     const remainingMs = Math.max(0, leaderSilentMs - (localStore()?.member.staleForMs ?? 0))
     await sleeper.sleep(untilTickMs(clock, checkEveryMs, remainingMs))
     const store = localStore()
-    if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) continue
+    if (signal.aborted || store === undefined || !mayHaveBeenRemoved(store)) {
+      onChecked(false)
+      continue
+    }
     try {
       const key = members.key(String(store.member.id))
       const { items } = await otherMembers.range({ key }, 'linearizable')
+      onChecked(false)
       if (items.length > 0 || localStore() !== store || signal.aborted) continue
       log.warn('this machine is no longer a member: the cluster removed it', {
         member: store.member.id,
       })
       await onRemoved()
     } catch (error) {
+      onChecked(isKeyRefusal(error))
       log.debug('cannot find out whether this machine is still a member', {
         cause: describeError(error),
       })

@@ -29,6 +29,7 @@ import {
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { clusterInvariants } from '../../../sim/invariants/all.ts'
+import { jangada, simulatedEnvironment } from '../../../tools/cli/simulated-environment.ts'
 
 t.setTimeout(120_000)
 
@@ -342,4 +343,27 @@ t.test('a machine that loses power while it leaves can be removed with --force',
   await t.rejects(request(cluster, 'POST', path), /switched off/)
   await removeMachine(cluster, machine, true)
   t.equal(cluster.records.get(admissions.key(machine.id)), undefined)
+})
+
+t.test('a voter that returns after its removal says so, and reports no lost quorum', async (t) => {
+  const cluster = await startCluster(4)
+  await request(cluster, 'PUT', '/v1/receivers/pager', { kind: 'webhook', url: 'https://pager/' })
+  const machine = votersOf(cluster).find((each) => each !== cluster.leader!.machine)!
+  await cluster.runFor(5000)
+  machine.losePower()
+  await cluster.runFor(5000)
+  await removeMachine(cluster, machine, true)
+  machine.restorePower()
+  await cluster.runFor(120_000)
+
+  const onMachine = {
+    ...simulatedEnvironment(cluster, machine),
+    checkMachine: async () => ({ isInCluster: true, findings: [] }),
+  }
+  const advice = /next: this machine was removed from the cluster\. Stop its node.* join it again/
+  const doctor = await jangada(cluster, 'doctor', onMachine)
+  t.match(doctor, { code: 1, out: advice })
+  t.notMatch(doctor.out, /recover|did not answer in time/)
+  t.match(await jangada(cluster, 'status', onMachine), { code: 1, err: advice })
+  t.notMatch(JSON.stringify(cluster.receivers.attempts), 'JangadaQuorumLost')
 })
