@@ -1,5 +1,7 @@
 /** A backup may take this long, or three times as long as the last one. */
 const overdueAfterMs = 3_600_000
+/** If the last backup has begun and ended on clocks that disagree, it seems to have taken years. */
+const overdueAfterMsMax = 7 * 86_400_000
 
 interface Progress {
   readonly dueMs: number
@@ -8,5 +10,5 @@ interface Progress {
 
 export function isOverdue({ dueMs, success }: Progress, nowMs: number): boolean {
   const tookMs = success === undefined ? 0 : success.endedMs - success.startedMs
-  return nowMs > dueMs + Math.max(overdueAfterMs, 3 * tookMs)
+  return nowMs > dueMs + Math.max(overdueAfterMs, Math.min(3 * tookMs, overdueAfterMsMax))
 }

@@ -1,10 +1,10 @@
 /** Begins the backups and verifications that are due, and keeps a voter working on the task until it has ended. */
 import { describeError, JangadaError } from '../../base/errors.ts'
+import { findDueBackup } from '../../core/schedules/due-backup.ts'
 import { backupWaitsMsMax, isVerificationDue } from '../../core/backups/verification.ts'
 import { backupTargets, backupTasks } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { BackupTarget, BackupTask } from '../../core/records/schemas/backup.ts'
-import { findDue } from '../../core/schedules/due.ts'
 import { decideBegin, decideEnd, readyVoters, releaseOperations } from '../backups/tasks.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
@@ -136,7 +136,6 @@ function decideVerify(
   return { compare: [unchanged(target.key, target), ...compare], then }
 }
 
-/** A backup that was missed runs once, however late. */
 async function decideDue(
   context: ControllerContext,
   stored: Stored<BackupTarget>,
@@ -144,13 +143,12 @@ async function decideDue(
   nowMs: number,
 ) {
   const { key, value: target } = stored
-  const { url, sealed, machine, settings, activeSinceMs } = target
-  const timing = { missed: 'run-once', graceMs: Infinity, activeSinceMs } as const
-  const due = findDue(timing, target, await parseCalendar(settings), nowMs)
+  const { url, sealed, machine, settings } = target
+  const due = findDueBackup(target, await parseCalendar(settings), nowMs)
   if (due === undefined) return undefined
   const fields = { kind: 'backup', url, sealed, ...(machine && { machine }) } as const
-  const begin = due.runMs === undefined ? undefined : decideBegin(context, last, fields)
-  const put = backupTargets.put({ ...target, ...due.progress }, ...backupTargets.partsOf(key))
+  const begin = due.begins ? decideBegin(context, last, fields) : undefined
+  const put = backupTargets.put({ ...target, ...due.changes }, ...backupTargets.partsOf(key))
   return {
     compare: [unchanged(key, stored), ...(begin?.compare ?? [])],
     then: [put, ...(begin?.then ?? [])],

@@ -230,3 +230,49 @@ void t.test('a template whose instances each have a volume leaves nothing out', 
   t.same(f.newestManifest(cluster).leftOut, [])
   t.ok(f.newestManifest(cluster).parts['data-1.tar'])
 })
+
+void t.test(
+  'a backup with a date far ahead is repeated when the clocks are corrected',
+  async (t) => {
+    const cluster = await volumes.startVolumeCluster()
+    const stepClocks = async (byMs: number) => {
+      for (const machine of cluster.machines) machine.stepWallClock(byMs)
+      await cluster.runFor(40_000)
+      return (await f.statusOf(cluster)).targets[0]!
+    }
+    const yearMs = 365 * 86_400_000
+    const { dueMs } = (await f.addTarget(cluster)).target
+    t.ok((await stepClocks(yearMs)).dueMs >= dueMs + yearMs)
+    const corrected = await stepClocks(-yearMs)
+    t.equal(corrected.dueMs, dueMs)
+    t.ok(corrected.success!.startedMs < dueMs)
+    t.equal(f.backupsIn(cluster).length, 2)
+
+    await stepClocks(yearMs)
+    cluster.repositories.failure = () => 'JGD_BACKUP_NO_SPACE'
+    await stepClocks(-yearMs)
+    await stepClocks(2 * 3_600_000)
+    t.match(await f.alertsOf(cluster).then(String), 'JangadaBackupOverdue')
+  },
+)
+
+void t.test(
+  'backups become overdue although one has ended on a machine with a wrong clock',
+  async (t) => {
+    const cluster = await volumes.startVolumeCluster()
+    const dayMs = 86_400_000
+    await f.addTarget(cluster)
+    const { machine: name } = await f.backUp(cluster)
+    const machine = cluster.machines.find((each) => [each.id, each.name].includes(name!))!
+    machine.stepWallClock(30 * dayMs)
+    await f.backUp(cluster)
+    machine.stepWallClock(-30 * dayMs)
+    t.ok((await f.statusOf(cluster)).targets[0]!.dueMs > machine.wallMs + 29 * dayMs)
+    cluster.repositories.failure = () => 'JGD_BACKUP_NO_SPACE'
+    for (const days of [1, 9]) {
+      for (const each of cluster.machines) each.stepWallClock(days * dayMs)
+      await cluster.runFor(40_000)
+    }
+    t.match(await f.alertsOf(cluster).then(String), 'JangadaBackupOverdue')
+  },
+)

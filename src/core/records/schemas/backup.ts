@@ -52,7 +52,7 @@ export const backupTargetSchema = Type.Object({
   sealed,
   activeSinceMs: timeMs,
   ...Type.Pick(scheduleStatusSchema, ['checkedMs', 'handledRanges']).properties,
-  /** The first scheduled time after the last successful backup, or after `activeSinceMs`. */
+  /** The first scheduled time after the last successful backup, or after `activeSinceMs`. The leader corrects that of a wrong clock. */
   dueMs: timeMs,
   success: Type.Optional(
     Type.Object({ startedMs: timeMs, endedMs: timeMs, ...savedSchema.properties }),
