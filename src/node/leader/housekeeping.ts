@@ -1,7 +1,8 @@
 /**
  * Keeps the store small: deletes old events, old records of used boot nonces, expired tokens, crash records that no longer have an
- * effect, old revisions of units, old removed machines, the contents of removed etcd v2 directories, and old history. It also revokes
- * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
+ * effect, old revisions of units, old removed machines, unused secrets of projects, the contents of removed etcd v2 directories, and
+ * old history. It also revokes the keys of machines whose removal was interrupted, and limits the number of machines that
+ * wait for admission.
  */
 import { type Revision, revision } from '../../base/ids.ts'
 import {
@@ -10,9 +11,12 @@ import {
   events,
   machines,
   nonces,
+  projects,
+  secrets,
   tokens,
   units,
 } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
 import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import { type Operation } from '../../core/store/types.ts'
@@ -21,6 +25,11 @@ import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { findForgettable, findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import {
+  findUnusedSecrets,
+  secretsOfRevisions,
+  withDeletions,
+} from '../workloads/projects/secrets.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 import { periodic } from './runner.ts'
 import { limitJoinRequests } from './join-requests.ts'
@@ -54,6 +63,11 @@ const expiredTokensKeptMs = 24 * 3_600_000
  * drain.
  */
 const stopUnitsMsMax = 3_600_000
+/**
+ * A client stores a project's secrets before the request that uses them, which may be refused or never come. They wait
+ * this long for it. The time is measured like `noncesKeptMs`, and begins again when a client stores the secret again.
+ */
+const unusedSecretsKeptMs = 3_600_000
 /** The maximum number of delete operations for events and nonces per round. An operation can delete a range of events. */
 const deletionsPerRound = 300
 const crashesPerRound = 100
@@ -61,6 +75,8 @@ const tokensPerRound = 100
 const machinesPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
+
+const versionOf = ({ key, modRevision }: Stored<unknown>): string => `${key} ${modRevision}`
 
 export class Housekeeping {
   readonly #context: ControllerContext
@@ -71,6 +87,8 @@ export class Housekeeping {
   #noncesSeen: ReadonlyMap<string, number> = new Map()
   /** The same for tokens. */
   #tokensSeen: ReadonlyMap<string, number> = new Map()
+  /** The same for the secrets of projects that no revision has, by `versionOf`. */
+  #secretsSeen: ReadonlyMap<string, number> = new Map()
   /** The next round checks the crash records from this key on. */
   #nextCrashKey = crashes.range.key
   /** The next round looks for removed directories from this key on; undefined: from the first key. */
@@ -102,6 +120,7 @@ export class Housekeeping {
     )
     await this.#deleteOldRecords(neededNonces)
     await this.#deleteExpiredTokens()
+    await this.#deleteUnusedSecrets()
     await this.#compactHistory()
     await this.#finishRemovals()
     await this.#forgetRemovedMachines()
@@ -205,6 +224,34 @@ export class Housekeeping {
       .slice(0, tokensPerRound)
       .map(({ key }): Operation => ({ kind: 'delete', key }))
     await store.transact({ compare: [], then, otherwise: [], term: this.#leaderTerm.term })
+  }
+
+  async #deleteUnusedSecrets(): Promise<void> {
+    const { store, clock } = this.#context
+    const nowMs = clock.monotonicMs()
+    const all = await listRecords(timeSlicedReader(this.#context), secrets, 'local')
+    const seen = new Map<string, number>()
+    for (const [name, own] of Map.groupBy(all, ({ value }) => value.project)) {
+      if (name === undefined) continue
+      const project = await readLocalRecord(store, projects, name)
+      const kept = secretsOfRevisions(project?.value.history ?? [])
+      const old = new Set<string>()
+      for (const secret of own.filter(({ value }) => !kept.includes(value.name))) {
+        const sinceMs = this.#secretsSeen.get(versionOf(secret)) ?? nowMs
+        // An old secret that a unit or a job uses waits again, because the search for its users reads all units.
+        if (nowMs - sinceMs >= unusedSecretsKeptMs) old.add(versionOf(secret))
+        else seen.set(versionOf(secret), sinceMs)
+      }
+      if (old.size === 0) continue
+      const unused = await findUnusedSecrets(this.#context, name, kept)
+      const { compare, then } = withDeletions(
+        { value: undefined, compare: [unchanged(projects.key(name), project)], then: [] },
+        unused.filter((secret) => old.has(versionOf(secret))),
+      )
+      if (then.length === 0) continue
+      await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
+    }
+    this.#secretsSeen = seen
   }
 
   async #deletionsOfEvents(): Promise<Operation[]> {

@@ -1,7 +1,7 @@
 /** A leader removes old records from the store. A wrong wall clock must not make it remove records early. */
 import type { Test } from 'tap'
 import t from 'tap'
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { term } from '../../../src/base/ids.ts'
 import {
   admissions,
@@ -10,6 +10,7 @@ import {
   events,
   nonces,
   sealedKeys,
+  secrets,
   tokens,
   units,
   votingPreferences,
@@ -20,13 +21,22 @@ import { readLocalRecord } from '../../../src/node/cluster-state/record-access.t
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { ids, machine, makeNode, type Node, silentLog, putUnitState } from '../api/fixture.ts'
+import {
+  ids,
+  machine,
+  makeNode,
+  type Node,
+  silentLog,
+  putUnitState,
+  unitFile,
+} from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
 
 interface TestLeader {
   readonly store: Node['store']
+  readonly ask: Node['ask']
   /** Runs one round of housekeeping at the given monotonic time. */
   readonly runRoundAt: (nowMs: number) => Promise<void>
 }
@@ -59,7 +69,7 @@ async function startHousekeeping(t: Test): Promise<TestLeader> {
     timer.fire()
     while (timer.sleeps === sleeps) await new Promise(setImmediate)
   }
-  return { store, runRoundAt }
+  return { store, ask: node.ask, runRoundAt }
 }
 
 t.test(
@@ -269,4 +279,39 @@ t.test('a flood of requests leaves a limited number of used nonces', async (t) =
   t.equal(flood.filter(has).length, 16_384)
   t.ok(flood.slice(700).every(has))
   t.ok(has(waiting.nonce))
+})
+
+t.test('the secrets of a refused deployment are deleted after an hour', async (t) => {
+  const { store, ask, runRoundAt } = await startHousekeeping(t)
+  const storeSecret = async (project: string, value: string): Promise<string> => {
+    const body = { secrets: [{ name: 'key', value: toBase64(utf8(value)) }] }
+    return (await ask('POST', `/v1/projects/${project}/secrets`, body)).value.names[0]
+  }
+  const fileWith = (secret: string) => unitFile(`--secret ${secret} busybox true`)
+  const deploy = async (project: string, name: string, secret: string) => {
+    const services = [{ name, file: fileWith(secret), replicas: 1, ports: [] }]
+    const body = { services, basedOn: 0, start: [name] }
+    return (await ask('PUT', `/v1/projects/${project}`, body)).value
+  }
+  const namesAfterRoundAt = async (nowMs: number) => {
+    await runRoundAt(nowMs)
+    return new Set((await listRecords(store, secrets, 'local')).map(({ value }) => value.name))
+  }
+
+  await ask('PUT', '/v1/secrets/own', { value: 'of no project' })
+  const deployed = await storeSecret('a-b', 'deployed')
+  t.match(await deploy('a-b', 'c', deployed), { number: 1 })
+  const refused = await storeSecret('a', 'refused')
+  t.match(await deploy('a', 'b-c', refused), { error: { code: 'JGD_UNIT_EXISTS' } })
+  const oneOff = await storeSecret('a', 'one-off')
+  const file = `${fileWith(oneOff)}[X-Compose]\nProject=a\n`
+  await ask('PUT', '/v1/units/a-run.service', { file })
+  const retried = await storeSecret('a-b', 'retried')
+  const used = ['own', deployed, oneOff]
+
+  await runRoundAt(0)
+  t.same(await namesAfterRoundAt(hourMs - 1), new Set([...used, refused, retried]))
+  t.equal(await storeSecret('a-b', 'retried'), retried, 'another deployment is about to use it')
+  t.same(await namesAfterRoundAt(hourMs), new Set([...used, retried]))
+  t.same(await namesAfterRoundAt(2 * hourMs), new Set(used))
 })

@@ -51,7 +51,7 @@ import {
 } from '../../workloads/projects/project-state.ts'
 import { oneOffRemovals } from '../../workloads/projects/one-offs.ts'
 import { removeScheduledJobs } from '../../workloads/projects/schedules.ts'
-import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
+import { decideSecretRemoval, secretsOfRevisions } from '../../workloads/projects/secrets.ts'
 import { rollbackRequestSchema } from '../services/response-schemas.ts'
 import type { ServiceFile } from '../../workloads/projects/deployed-files.ts'
 import { parseServiceFiles } from '../../workloads/projects/service-files.ts'
@@ -466,9 +466,8 @@ export async function storeSecrets(
     if (value !== undefined && value.length <= secretBytesMax) return { name, value }
     throw badRequest(`the secret ${name} must have at most ${secretBytesMax} bytes, in base64`)
   })
-  const { stored, records } = await readProject(context.store, project)
-  // The rollout controller is about to delete the secrets of a removed project, except those that were written since.
-  const isBeingRemoved = stored === undefined && records.size > 0
+  // The leader may be about to delete a secret that no revision has. It keeps one that was written again.
+  const kept = secretsOfRevisions((await readProject(context.store, project)).history)
   const known = (await listRecords(context.store, secrets, 'linearizable')).flatMap(({ value }) =>
     value.project === project ? value.name : [],
   )
@@ -479,8 +478,14 @@ export async function storeSecrets(
     for (const each of known.filter((other) => other.startsWith(prefix)))
       if (found === undefined && (await context.secretMatches({ name: each, value }))) found = each
     const chosen = found ?? `${prefix}${toHex(context.entropy.bytes(6))}`
-    if (found === undefined || isBeingRemoved)
-      await saveSecret(context, chosen, { value, units: [projectEntry(project)], project })
+    if (!kept.includes(chosen))
+      await saveSecret(context, chosen, {
+        value,
+        units: [projectEntry(project)],
+        project,
+        isStoredValue: async () => true,
+      })
+    kept.push(chosen)
     if (found === undefined) known.push(chosen)
     names.push(chosen)
   }

@@ -69,7 +69,7 @@ import {
 } from './project-state.ts'
 import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
 import { decideScheduleRequest, decideSchedules, type Writes } from './schedules.ts'
-import { findUnusedSecrets, withDeletions } from './secrets.ts'
+import { findUnusedSecrets, secretsOfRevisions, withDeletions } from './secrets.ts'
 import { type DeployedFile, type ServiceFile, toDeployedFile } from './deployed-files.ts'
 import { parseServiceFiles } from './service-files.ts'
 import { requireSpaceForReplicas } from '../store-space.ts'
@@ -180,7 +180,7 @@ export async function decideDeployment(
   const record = projects.put({ v: 1, name: project, history }, project)
   const own = { compare: [], then: [...putRevisions(project, current, specs), record] }
   const value = { ...response, number: entry.number }
-  const kept = history.flatMap((each) => each.secrets)
+  const kept = secretsOfRevisions(history)
   return withDeletions(
     combine(context, project, current, value, all, [own, claims, ...schedules]),
     await findUnusedSecrets(context, project, kept),

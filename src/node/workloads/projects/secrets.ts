@@ -1,5 +1,6 @@
 /** Deletes the secrets that a project no longer needs. */
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
+import type { ProjectEntry } from '../../../core/records/schemas/project.ts'
 import { maxOperationsPerTransaction } from '../../../core/store/types.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -12,6 +13,9 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits, withAllFiles } from '../../cluster-state/units.ts'
 import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
+
+export const secretsOfRevisions = (history: readonly ProjectEntry[]): string[] =>
+  history.flatMap((each) => each.secrets)
 
 /** The project's secrets that are not in `kept`, and that no job, schedule or unit uses. */
 export async function findUnusedSecrets(
