@@ -197,6 +197,7 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
       if (action === 'interrupt') output.onClosed = () => interrupt.abort()
       else output.onClosed ??= (exitCode) => process.exit(exitCode ?? process.exitCode)
     },
+    isOutputLost: () => output.isLost,
     ...machineCommands(signal),
     digestOfFile: async (file) => {
       const { digestOfFile } = await import('./platform/crypto/digest.ts')

@@ -100,7 +100,7 @@ await t.test('services start in order, find each other by name, and keep their d
   })
   t.equal(await shop.run('jangada compose run --no-deps web yes | head -1'), 'y\n')
   t.match(await shop.shell('jangada compose run --no-deps web echo dump >/dev/full'), {
-    code: 130,
+    code: 1,
     stderr: 'ENOSPC',
   })
   t.notMatch(await jangada('unit', 'files'), 'web-run', 'the one-off container is removed')

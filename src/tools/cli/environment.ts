@@ -97,6 +97,8 @@ export interface CliEnvironment {
    * `interrupt` aborts `signal`, so that the command can clean up. A later `exit` does not override `interrupt`.
    */
   whenOutputCloses(action: 'exit' | 'interrupt'): void
+  /** Whether a write to standard output has failed, as on a full disk. The cause is on standard error already. */
+  readonly isOutputLost: () => boolean
   /** Runs the node until the signal aborts. */
   readonly up: (config: UpConfig) => Promise<void>
   readonly init: (config: InitConfig) => Promise<InitOutcome>

@@ -70,6 +70,7 @@ export async function runCli(
   } catch (error) {
     if (!isJangadaError(error)) throw error
     if (error.code === 'JGD_UNREACHABLE' && environment.signal.aborted) {
+      if (environment.isOutputLost()) return 1
       environment.stderr('jangada: interrupted; accepted changes are still carried out\n')
       return interruptedCode
     }
@@ -79,6 +80,8 @@ export async function runCli(
   // If the last argument is "help", yargs shows the help and does not run the command. The user may have meant the word
   // as a value, so exit with 2 to show that nothing was done.
   if (output !== '' && argv.at(-1) === 'help') return 2
+  // A failed write aborts the signal too, but is a failure.
+  if (environment.isOutputLost() && (exitCode === 1 || exitCode === interruptedCode)) return 1
   // If the user ended a wait with Ctrl-C, the exit code says "interrupted" instead of "failure".
   return exitCode === 1 && environment.signal.aborted ? interruptedCode : exitCode
 }

@@ -155,6 +155,7 @@ export const testEnvironment = (
   timeout: (ms) => AbortSignal.timeout(ms),
   signal: new AbortController().signal,
   whenOutputCloses: () => undefined,
+  isOutputLost: () => false,
   up: notAvailable,
   init: notAvailable,
   join: notAvailable,

@@ -1,5 +1,8 @@
 /** The commands that carry the data of volumes, in a simulated cluster. `testdata` has what they print. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { mkdtempDisposableSync, readdirSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
@@ -11,6 +14,7 @@ import { standbysOf, startVolumeCluster, startWriter } from '../../../sim/helper
 import { until, untilCopied, untilPhase, writerFile } from '../../../sim/helpers/volume-helpers.ts'
 import { archiveOf, linesOf } from '../../../sim/ports/engine/volume-store.ts'
 import { pipedTerminal } from '../fixture.ts'
+import { runWithBrokenOutput } from '../program.ts'
 import { jangada, simulatedEnvironment, withOutage } from '../simulated-environment.ts'
 
 t.setTimeout(300_000)
@@ -48,6 +52,23 @@ t.test('archives pass between any node and any machine, also restricted workers'
   }
   const { out } = await jangada(cluster, 'volumes')
   t.match(out, /^m4: old data of volume data is in \/var/m)
+})
+
+t.test('an export whose output cannot be written fails with the cause', async (t) => {
+  using directory = mkdtempDisposableSync(path.join(tmpdir(), 'jangada-export-'))
+  // One body serves as the plan and as the operation. The archive never ends.
+  const ready = { id: 'a', kind: 'export', phase: 'ready', volumes: ['data'], units: [], bytes: 1 }
+  const server = createServer(({ url }, response) => {
+    if (url?.endsWith('/archive')) response.write('the first piece')
+    else response.end(JSON.stringify(ready))
+  })
+  t.teardown(() => server.close())
+  const socket = path.join(directory.path, 's.sock')
+  await once(server.listen(socket), 'listening')
+  const line = `volume export data - --endpoint unix://${socket}`
+  const { code, err } = await runWithBrokenOutput(t, directory.path, line)
+  t.equal(code, 1)
+  t.match(err, /\njangada: cannot write the output: EBADF.*\n$/)
 })
 
 t.test('an export says what it stops, leaves only a complete file, and ends', async (t) => {
