@@ -61,6 +61,7 @@ export function checkCluster(cluster: CheckedCluster): Finding[] {
     ...checkMaintenance(cluster),
     ...checkShortIds(cluster),
     ...checkBackups(cluster.unsaved),
+    ...of(namesakesIn(cluster.machines), () => [sameName]),
     ...of(lost, (machine) => [absences[cluster.plannedAbsence(machine) ?? 'lost']]),
     ...of(ready, ({ id }) => {
       const inspection = cluster.inspections.get(id)
@@ -117,6 +118,19 @@ const machineSilent = finding(
   'the machine sends heartbeats, but did not answer in time, so it was not checked',
   'check its load with "uptime". If that is low, open its TCP ports 7381 and 7382 to the other machines, or read its "journalctl -u jangada"',
 )
+
+const sameName = finding(
+  'warning',
+  'DuplicateName',
+  'another machine has the same name, so commands need its id',
+  'change the host name of one of them, or the file "name" in its state directory if there is one, and restart its node',
+)
+
+function namesakesIn(machines: readonly MachineRecord[]): MachineRecord[] {
+  const current = machines.filter(({ status }) => status !== 'left')
+  const groups = [...Map.groupBy(current, ({ name }) => name).values()]
+  return groups.filter((group) => group.length > 1).flat()
+}
 
 /** A worker is not trusted, so its remedy must not look like the cluster's own. */
 const conditionFindings = ({ name, roleCeiling, conditions = [] }: MachineRecord): Finding[] =>

@@ -58,6 +58,14 @@ checked 2 machines: 0 errors, 1 warning
   })
 })
 
+t.test('machines with the same name are a warning', async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { quorum })
+  node.store.put(machine(idOf(1), 'n2', { status: 'left' }))
+  t.notMatch((await jangada('doctor')).out, 'same name')
+  node.store.put(machine(idOf(1), 'n2'))
+  t.match(await jangada('doctor'), { code: 0, out: /^warning on n2: .* has the same name/m })
+})
+
 t.test('a rolling reboot is a finding once it has stopped', async (t) => {
   const { jangada, node } = await makeTestCluster(t, { quorum })
   const reboot = startReboot({ reboot: undefined, upgrades: [], lost: [] }, [ids.n2], 1)
