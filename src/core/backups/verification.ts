@@ -24,14 +24,20 @@ export function verificationAfterBackup(
   return last.dueMs > nextBackupMs ? last : { ...last, dueMs: Math.min(last.dueMs, soonMs) }
 }
 
-/** Only a success clears a failure: a new backup shares its data with the damaged one. */
+/**
+ * Only a success clears a failure: a new backup shares its data with the damaged one.
+ *
+ * The leader has written `startedMs`, and the machine that did the work `endedMs`. The next time stays close to the
+ * leader's clock. Otherwise one machine with a wrong clock would make each verification due as soon as the last has ended.
+ */
 export function verificationAfter(
   last: Verification,
   outcome: 'intact' | 'cancelled' | VolumeProblem,
-  endedMs: number,
+  { startedMs, endedMs }: { readonly startedMs: number; readonly endedMs: number },
 ): NonNullable<Verification> {
-  if (outcome === 'intact') return { dueMs: endedMs + verifyEveryMs, succeededMs: endedMs }
-  const retry = { ...last, dueMs: endedMs + dayMs }
+  const fromMs = Math.min(Math.max(startedMs, endedMs), startedMs + verifyEveryMs)
+  if (outcome === 'intact') return { dueMs: fromMs + verifyEveryMs, succeededMs: endedMs }
+  const retry = { ...last, dueMs: fromMs + dayMs }
   return outcome === 'cancelled' ? retry : { ...retry, failure: outcome }
 }
 

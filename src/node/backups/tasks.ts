@@ -88,7 +88,7 @@ export async function decideEnd(
     )
   if (target && verifiesTarget(stored.value, target.value) && (task.isRoutine || !isCancelled)) {
     const outcome = isCancelled ? 'cancelled' : (error ?? 'intact')
-    const verification = verificationAfter(target.value.verification, outcome, endedMs)
+    const verification = verificationAfter(target.value.verification, outcome, { ...task, endedMs })
     then.push(keyspace.backupTargets.put({ ...target.value, verification }, key))
   }
   const compare = [

@@ -14,7 +14,10 @@ t.test('with daily backups, a verification follows every seventh', async (t) => 
     state = verificationAfterBackup(state, day * dayMs, (day + 1) * dayMs)
     if (!isVerificationDue(state, (day + 0.01) * dayMs)) continue
     days.push(day)
-    state = verificationAfter(state, 'intact', (day + 0.5) * dayMs)
+    state = verificationAfter(state, 'intact', {
+      startedMs: day * dayMs,
+      endedMs: (day + 0.5) * dayMs,
+    })
   }
   t.same(days, [0, 7, 14, 21])
 })
@@ -24,5 +27,14 @@ t.test('frequent backups do not put it off', async (t) => {
 })
 
 t.test('a clock that was a year ahead does not put it off', async (t) => {
-  t.ok(isVerificationDue(verificationAfter(undefined, 'intact', 365 * dayMs), 0))
+  const times = { startedMs: 365 * dayMs, endedMs: 365 * dayMs }
+  t.ok(isVerificationDue(verificationAfter(undefined, 'intact', times), 0))
+})
+
+t.test('one machine with a wrong clock does not repeat it without end', async (t) => {
+  const startedMs = 100 * dayMs
+  for (const endedMs of [70 * dayMs, 130 * dayMs]) {
+    const state = verificationAfter(undefined, 'intact', { startedMs, endedMs })
+    t.notOk(isVerificationDue(state, startedMs + 60_000))
+  }
 })
