@@ -86,6 +86,7 @@ const docker: Story = {
     'docker rm OTHER',
     'docker network create',
     'docker volume rm',
+    'docker ps -aq --filter label=jangada.kind=unit | xargs -r docker rm -f',
   ),
   steps: {
     'docker run -p': { replace: { ':80': `:80 -d --name web ${image} sleep 1d` } },
@@ -93,6 +94,10 @@ const docker: Story = {
     'docker inspect': { replace: { 'IMAGE ': `${image} `, IMAGE: image } },
     'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
     'docker network': { replace: { create: 'create backend' } },
+    'docker ps -aq': {
+      before: `docker create --name stale --label jangada.kind=unit ${image} true`,
+      after: '! docker inspect stale',
+    },
     'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },
   },
 }

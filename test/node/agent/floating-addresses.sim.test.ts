@@ -196,7 +196,7 @@ await t.test('a machine that shuts down stops its units, and then hands over', a
 
 await t.test('an address skips a machine that has lost its link, or cannot take it', async (t) => {
   const holder = await settle()
-  for (const { floating } of cluster.machines) floating.takeError = new Error('no packet sockets')
+  for (const { floating } of others(holder)) floating.takeError = new Error('no packet sockets')
   holder.floating.setSubnets([])
   await cluster.runFor(5000)
   t.equal(holderNames(), '')
@@ -205,7 +205,6 @@ await t.test('an address skips a machine that has lost its link, or cannot take 
     /cannot take 10.0.0.50: no packet sockets[^]*no machine holds 10.0.0.50/,
   )
   holder.floating.setSubnets(undefined)
-  holder.floating.takeError = undefined
   t.ok(await cluster.runUntil(() => isAgreed() && holders()[0] === holder, timeoutMs))
 })
 

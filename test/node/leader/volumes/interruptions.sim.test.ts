@@ -1,5 +1,6 @@
 /** A machine or a container gets in the way of an operation. */
 import t from 'tap'
+import { clusterLabel } from '../../../../src/base/units/container-spec.ts'
 import { startWithOneVoter } from '../../../sim/helpers/cluster-helpers.ts'
 import { request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import {
@@ -92,7 +93,9 @@ t.test('a writer that becomes a reader counts until its old container is gone', 
 t.test('a move into the pool outlasts the container of a cancelled start', async (t) => {
   const cluster = await startWithOneVoter(2)
   const { engine } = await startWriter(cluster)
-  const spec = { Image: engine.running[0]!.image, HostConfig: { Binds: ['data:/data'] } }
+  const { image, labels } = engine.running[0]!
+  const Labels = { [clusterLabel]: labels[clusterLabel]! }
+  const spec = { Image: image, Labels, HostConfig: { Binds: ['data:/data'] } }
   const id = await settled(cluster, engine.create('late', spec))
   await deployWriter(cluster, copies)
   const operation = await until(
