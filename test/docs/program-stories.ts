@@ -95,8 +95,8 @@ const docker: Story = {
     'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
     'docker network': { replace: { create: 'create backend' } },
     'docker ps -aq': {
-      before: `docker create --name stale --label jangada.kind=unit ${image} true`,
-      after: '! docker inspect stale',
+      before: `systemctl stop jangada; docker create --name stale --label jangada.kind=unit ${image} true`,
+      after: 'systemctl start jangada && jangada status >/dev/null && ! docker inspect stale',
     },
     'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },
   },
