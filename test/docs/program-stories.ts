@@ -96,7 +96,7 @@ const docker: Story = {
     'docker network': { replace: { create: 'create backend' } },
     'docker ps -aq': {
       before: `systemctl stop jangada; docker create --name stale --label jangada.kind=unit ${image} true`,
-      after: 'systemctl start jangada && jangada status >/dev/null && ! docker inspect stale',
+      after: 'systemctl start jangada; eventually jangada status; ! docker inspect stale',
     },
     'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },
   },
