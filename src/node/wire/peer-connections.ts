@@ -143,12 +143,11 @@ export class PeerConnections {
    * `attemptEveryMs` after the start of a failed attempt, it rejects with the error of that attempt.
    */
   callStreamTo(machine: string): Promise<CallStream> {
+    this.#forgetOldFailures()
     const existing = this.#callStreams.get(machine)
     if (existing !== undefined) return this.#awake(machine, existing)
     const failure = this.#recentFailures.get(machine)
-    if (failure !== undefined && this.#options.clock.monotonicMs() < failure.retryAtMs) {
-      return Promise.reject(failure.error)
-    }
+    if (failure !== undefined) return Promise.reject(failure.error)
     return this.#storeCallStream(machine, this.#connect(machine, 'calls', 0))
   }
 
@@ -300,11 +299,17 @@ export class PeerConnections {
   }
 
   #addFailure(machine: string, failure: RecentFailure): void {
+    if (failure.retryAtMs > this.#options.clock.monotonicMs())
+      this.#recentFailures.set(machine, failure)
+  }
+
+  /** The stack of an error keeps the objects of its callers alive. */
+  #forgetOldFailures(): void {
+    if (this.#recentFailures.size === 0) return
     const nowMs = this.#options.clock.monotonicMs()
-    for (const [other, { retryAtMs }] of this.#recentFailures) {
-      if (retryAtMs <= nowMs) this.#recentFailures.delete(other)
+    for (const [machine, { retryAtMs }] of this.#recentFailures) {
+      if (retryAtMs <= nowMs) this.#recentFailures.delete(machine)
     }
-    if (failure.retryAtMs > nowMs) this.#recentFailures.set(machine, failure)
   }
 
   /** The machine has proved its identity at `host`, on a connection from or to it. */
