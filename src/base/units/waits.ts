@@ -81,3 +81,9 @@ export const lockedVolumeMessage = (volume: string): string =>
 
 export const poolingMessage = (volume: string): string =>
   `it waits until volume ${volume} is in the pool`
+
+export const poolingFailedMessage = (
+  volume: string,
+  { message, hint = 'remove the cause' }: { readonly message: string; readonly hint?: string },
+): string =>
+  `volume ${volume} cannot enter the pool: ${message}. Next: ${hint}. To run without copies, roll back`

@@ -27,6 +27,8 @@ export interface OperationFacts {
   readonly ownsVolumes: boolean
   /** A unit has begun to use another volume beside them, which a move would leave behind. */
   readonly hasNewVolume: boolean
+  /** A unit asks for a place in the pool, or the volumes keep an earlier policy. */
+  readonly hasPolicy: boolean
   /** One of them says that its volume is missing. */
   readonly isDataMissing: boolean
   /** Since the commit, a volume was forgotten, imported or failed over. So the units may run without some old data. */
@@ -125,11 +127,12 @@ export function nextStep(operation: VolumeOperation, facts: OperationFacts): Ste
         ? { phase: 'done' }
         : undefined
     case 'done':
-    case 'failed':
-      // The next drain must not take a move that it has not begun for a failure.
-      return ageMs > endedKeptMs || operation.error?.hasDrainEnded
-        ? { phase: 'deleted' }
-        : undefined
+      return ageMs > endedKeptMs ? { phase: 'deleted' } : undefined
+    case 'failed': {
+      // The next drain or update must not take an operation that it has not begun for its own failure.
+      const isNeedless = operation.error?.hasDrainEnded || (kind === 'pool' && !facts.hasPolicy)
+      return ageMs > endedKeptMs || isNeedless ? { phase: 'deleted' } : undefined
+    }
     default:
       return assertNever(phase)
   }
@@ -148,6 +151,7 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
   if (operation.isCancelled === true) return interrupted('it was cancelled')
   if (facts.report?.error !== undefined) return facts.report.error
   if (kind === 'move' && facts.hasNewVolume) return interrupted('another volume was added')
+  if (kind === 'pool' && !facts.hasPolicy) return interrupted('no unit asks for the pool any more')
   const { from, to, nowMs } = facts
   const isUndrained = from?.status === 'ready' && (!from.drain || from.drain.volumes === 'none')
   const isForDrain = kind === 'move' && operation.isAutomatic && !operation.outlastsLosses
@@ -175,7 +179,27 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
  * Whether the leader must wait before it repeats an operation that has failed. The pause is long if the attempt has
  * stopped the units, unless they are down anyway: they wait for a failover, or for the pool.
  */
-export function isInBackoff({ kind, stoppedMs, sinceMs }: VolumeOperation, nowMs: number): boolean {
-  const pauseMs = kind !== 'move' ? 5000 : stoppedMs === undefined ? 15_000 : endedKeptMs
-  return Math.abs(nowMs - sinceMs) < pauseMs
+export const isInBackoff = (operation: VolumeOperation, nowMs: number): boolean =>
+  Math.abs(nowMs - operation.sinceMs) < backoffMsOf(operation)
+
+function backoffMsOf({ kind, stoppedMs, earlierFailures = 0 }: VolumeOperation): number {
+  if (kind === 'move') return stoppedMs === undefined ? 15_000 : endedKeptMs
+  // Each such attempt copies the data again.
+  if (kind === 'pool' && stoppedMs !== undefined)
+    return Math.min(5000 * (earlierFailures + 1), 60_000)
+  return 5000
+}
+
+/** Why the volume does not get into the pool. A first failure that has stopped nothing is not worth a user's attention. */
+export function poolFailureOf(
+  volume: string,
+  operations: readonly VolumeOperation[],
+): VolumeProblem | undefined {
+  const failed = operations.find(
+    ({ kind, phase, volumes }) => kind === 'pool' && phase === 'failed' && volumes.includes(volume),
+  )
+  // The volume only waits until other operations have ended.
+  if (failed === undefined || failed.error?.code === 'JGD_TOO_MANY') return undefined
+  const isRepeated = (failed.earlierFailures ?? 0) > 0
+  return isRepeated || failed.stoppedMs !== undefined ? failed.error : undefined
 }

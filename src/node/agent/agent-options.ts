@@ -76,7 +76,7 @@ export interface AgentOptions
   readonly store: StoreAccess
   readonly volumeAgent?: Pick<
     VolumeAgent,
-    'reinstall' | 'failoverVolumes' | 'sendLastRounds' | 'withdrawLastRounds'
+    'reinstall' | 'poolFailureOf' | 'failoverVolumes' | 'sendLastRounds' | 'withdrawLastRounds'
   >
   readonly floatingDevice: FloatingDevice
   readonly kernelNetwork: KernelNetwork

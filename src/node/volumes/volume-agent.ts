@@ -24,6 +24,7 @@ import {
 } from '../../core/records/schemas/volume.ts'
 import { recordBytesMax, writeBudgets } from '../../core/records/worker-access.ts'
 import { type Cleanup, cleanupOf, plainAsideOf } from '../../core/volumes/cleanup.ts'
+import { poolFailureOf } from '../../core/volumes/next-step.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
 import type { AsideData, Bytes, StoredData } from '../../ports/engine/volume-store.ts'
@@ -138,6 +139,11 @@ export class VolumeAgent {
     return this.#copiedSets.flatMap(({ policy, unfenced, volumes }) =>
       policy.failover !== undefined && unfenced === undefined ? volumes : [],
     )
+  }
+
+  /** Why the leader cannot put the volume into the pool, if it has tried. */
+  poolFailureOf(volume: string): VolumeProblem | undefined {
+    return poolFailureOf(volume, this.#context.plans.operations.values)
   }
 
   get #copiedSets(): VolumeSet[] {

@@ -20,6 +20,7 @@ const step = (changes: Partial<VolumeOperation>, facts: Partial<OperationFacts> 
     report,
     ownsVolumes: true,
     hasNewVolume: false,
+    hasPolicy: true,
     nowMs: nowMs + provenAfterMs,
     isDataMissing: false,
     isSuperseded: false,

@@ -1,5 +1,6 @@
 /** Volumes move, and are imported and exported. `test/sim/invariants/volume-data.ts` checks the data at every start. */
 import t from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { serviceStatuses } from '../../../src/core/records/keyspace.ts'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
@@ -302,6 +303,43 @@ t.test(
     engine.removeContainer(foreign)
     await until(cluster, 'it is in the pool', () => setOf(cluster))
     await untilWritten(cluster)
+  },
+)
+
+t.test('an update whose volume fails to enter the pool is blocked, and says why', async (t) => {
+  const cluster = await startVolumeCluster()
+  const { engine } = await startWriter(cluster)
+  engine.volumeTools.onStep = (step) => {
+    if (step === 'add volume') throw new JangadaError('JGD_VOLUME_INCOMPLETE', 'a bad file')
+  }
+  await deployWriter(cluster, 'VolumeCopies=1')
+  await cluster.runFor(25_000)
+  const statuses = listRecords(storeContextOf(cluster).store, serviceStatuses, 'local')
+  t.match(await settled(cluster, statuses), [
+    { value: { phase: 'blocked', waitsFor: { reason: /a bad file/ } } },
+  ])
+  engine.volumeTools.onStep = () => {}
+  await until(cluster, 'it is in the pool', () => setOf(cluster))
+  await untilWritten(cluster)
+})
+
+t.test(
+  'a rollback does not wait for the copy into the pool that it has made needless',
+  async (t) => {
+    const cluster = await startVolumeCluster()
+    const { engine } = await startWriter(cluster)
+    await deployWriter(cluster, 'VolumeCopies=1')
+    const pooling = await until(
+      cluster,
+      'it begins',
+      () => cluster.records.volumeOperations.values[0],
+    )
+    await untilPhase(cluster, pooling, 'stopping')
+    engine.volumeTools.stepMsMax = 3_600_000
+    await untilPhase(cluster, pooling, 'copying')
+    await deployWriter(cluster)
+    await untilWritten(cluster)
+    t.equal(setOf(cluster), undefined)
   },
 )
 

@@ -24,6 +24,7 @@ import {
   missingVolumeMessage,
   noPoolMessage,
   otherVolumeOptionsMessage,
+  poolingFailedMessage,
   poolingMessage,
 } from '../../../base/units/waits.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
@@ -45,6 +46,7 @@ import type { NewEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
+import type { VolumeAgent } from '../../volumes/volume-agent.ts'
 import { StartNotAllowed } from '../fence.ts'
 import type { VolumeStore } from '../../../ports/engine/volume-store.ts'
 
@@ -64,7 +66,7 @@ export interface VolumeGuardOptions {
   readonly containers: Pick<Containers, 'volume'>
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
   readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
-  readonly volumeAgent?: { reinstall(volume: string): Promise<void> }
+  readonly volumeAgent?: Pick<VolumeAgent, 'reinstall' | 'poolFailureOf'>
   /** The units on this machine. Undefined while they are not known. */
   readonly placedUnits: () => readonly { readonly name: string }[] | undefined
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
@@ -146,7 +148,7 @@ export class VolumeGuard {
     job,
     waitsForAttach,
   }: ContainerUnitSpec): Promise<void> {
-    const { containers, volumeStore } = this.#options
+    const { containers, volumeStore, volumeAgent } = this.#options
     const needsPool = volumePolicy !== undefined && job === undefined && !waitsForAttach
     for (const name of needs.volumes?.filter((each) => !isHostPathsVolume(each)) ?? []) {
       const { isPooled = false } = await containers.volume(name)
@@ -157,7 +159,11 @@ export class VolumeGuard {
           throw new StartNotAllowed(noPoolMessage(name, describeError(error)), 'unusable-volume')
         },
       )
-      if (!isPooled) throw new StartNotAllowed(poolingMessage(name), 'volume-pool')
+      if (isPooled) continue
+      const failure = volumeAgent?.poolFailureOf(name)
+      throw failure === undefined
+        ? new StartNotAllowed(poolingMessage(name), 'volume-pool')
+        : new StartNotAllowed(poolingFailedMessage(name, failure), 'unusable-volume')
     }
   }
 

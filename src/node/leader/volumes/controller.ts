@@ -292,6 +292,7 @@ export class VolumeController {
       ),
       ownsVolumes: records.filter((record) => record.operation === id).length === volumes.length,
       hasNewVolume: situation.records.some(({ name }) => !volumes.includes(name)),
+      hasPolicy: policyOf(situation) !== undefined,
       isDataMissing: records.some(({ state }) => state === 'missing'),
       isSuperseded:
         phase === 'starting' &&
