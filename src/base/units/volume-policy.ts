@@ -89,7 +89,8 @@ export type PoolFault = 'MountedReadOnly' | 'Unusable' | 'WritesHang'
 
 /**
  * Why data was set aside. `operation`: by a move, an import or a restore. `takeover`: the volume has gone on without the
- * machine, as in a failover. `forgotten`: the cluster no longer uses the volume.
+ * machine, as in a failover. `forgotten`: the cluster no longer uses the volume. `newer`: the volume changed its
+ * machine after the snapshot from which the cluster was restored.
  */
-export const asideCauses = ['operation', 'takeover', 'forgotten'] as const
+export const asideCauses = ['operation', 'takeover', 'forgotten', 'newer'] as const
 export type AsideCause = (typeof asideCauses)[number]

@@ -4,7 +4,7 @@
  */
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import { holdsVolumes, isCommitted } from './next-step.ts'
-import { isFromOldCluster, newestFirst, surplusSnapshots } from './snapshots.ts'
+import { isFromOldCluster, isNewerThanRecords, newestFirst, surplusSnapshots } from './snapshots.ts'
 import type { AsideCause } from '../../base/units/volume-policy.ts'
 
 export type Cleanup =
@@ -96,9 +96,18 @@ function cleanupOfTree(tree: Tree, input: CleanupInput): Cleanup[] {
     return setAside(successor.kind === 'failover' ? 'takeover' : 'operation')
   if (foreign(outside, input).length < outside.length) return []
   if (phase === 'failed') return setAside('operation')
+  const ownSet = sets.find((set) => set.volumes.some((name) => volumes.includes(name)))
+  if (ownSet && unrecordedSnapshotOf(ownSet, input) !== undefined) return setAside('newer')
   // The machine may have been away for longer than the record of an operation lasts.
   return setAside(outside.length < volumes.length ? 'takeover' : 'forgotten')
 }
+
+/** The newest copy of the data that the set had on an owner which the restored records do not know. */
+const unrecordedSnapshotOf = (set: VolumeSet, { snapshots }: CleanupInput): string | undefined =>
+  snapshots
+    .filter((each) => each.set === set.id && isNewerThanRecords(each.id, set.epoch))
+    .map(({ id }) => id)
+    .toSorted(newestFirst)[0]
 
 function cleanupOfSnapshots(
   id: string,
@@ -118,10 +127,18 @@ function cleanupOfSnapshots(
     const isTarget = operations.some(
       (each) => each.set === id && each.to === machine && holdsVolumes(each.phase),
     )
-    if (set.owner === machine || set.standbys.includes(machine) || isTarget)
-      return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
+    const unrecorded = unrecordedSnapshotOf(set, input)
+    if (set.owner === machine || set.standbys.includes(machine) || isTarget) {
+      const surplus = surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each))
+      if (unrecorded === undefined || !surplus.includes(unrecorded)) return deletions(surplus)
+      return [
+        ...deletions(surplus.filter((each) => each !== unrecorded)),
+        { kind: 'setSnapshotAside', set: id, id: unrecorded, cause: 'newer' },
+      ]
+    }
     // Restored records may be older than this copy, and so they do not prove that its data is anywhere else.
-    if (isFromOldCluster(newest, set.epoch)) return keepNewest('forgotten')
+    if (isFromOldCluster(newest, set.epoch))
+      return keepNewest(newest === unrecorded ? 'newer' : 'forgotten')
     return busy.has(id) ? [] : deletions(snapshots)
   }
   const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))

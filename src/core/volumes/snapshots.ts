@@ -39,6 +39,11 @@ export const epochAfterRestore = (epoch: number): number => epoch + epochsPerClu
 export const isFromOldCluster = (id: string, epoch: number): boolean =>
   Math.floor(parseSnapshotId(id).epoch / epochsPerCluster) < Math.floor(epoch / epochsPerCluster)
 
+/** Whether the old cluster took the snapshot after a change of the owner that the restored records lack. */
+export const isNewerThanRecords = (id: string, epoch: number): boolean =>
+  isFromOldCluster(id, epoch) &&
+  parseSnapshotId(id).epoch % epochsPerCluster > epoch % epochsPerCluster
+
 /** After a change of the owner, the machines are likely to share one of these, and so need no full copy. */
 const newestKept = 3
 

@@ -523,7 +523,11 @@ export class VolumeAgent {
         ['move', 'pool'].includes(kind) && phase !== 'failed' && replaces.includes(tree),
     )
     if (aside === undefined || isMoved) return
-    const message = `old data of volume ${aside.volumes[0]} is set aside in ${aside.path}. Delete it when you no longer need it`
+    const what = `data of volume ${aside.volumes[0]} is set aside in ${aside.path}`
+    const message =
+      cause === 'newer'
+        ? `${what}. It is from after the restored snapshot, and the volume may lack it. Next: compare them, and use "jangada volume import"`
+        : `old ${what}. Delete it when you no longer need it`
     const event = { kind: 'volume.set-aside', severity: 'warning', message, machine } as const
     await reportAction({ ...this.#context, store: core.store }, event)
   }

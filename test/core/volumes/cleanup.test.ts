@@ -123,3 +123,20 @@ t.test('a copy from before the restore of a snapshot is set aside, not deleted',
     'setSnapshotAside 1-2-2',
   ])
 })
+
+t.test('data from after a move that the restored snapshot lacks is kept, and marked', async (t) => {
+  const epoch = epochAfterRestore(1)
+  const restored = { sets: [set({ owner: b, standbys: [a], epoch })] }
+  const current = [1, 2, 3].map((number) => `${epoch}-${number}-9`)
+  const holding = (...ids: string[]) => ({
+    ...restored,
+    snapshots: ids.map((id) => ({ set: setId, id })),
+  })
+  t.same(cleanup(holding('2-1-1', '2-2-2')), [], 'a failover may still need it')
+  t.has(stepsOf(holding('2-1-1', '2-2-2', ...current)), [
+    { kind: 'deleteSnapshot', id: '2-1-1' },
+    { kind: 'setSnapshotAside', id: '2-2-2', cause: 'newer' },
+  ])
+  t.same(cleanup(holding('1-2-2', ...current)), ['deleteSnapshot 1-2-2'], 'the owner has that')
+  t.has(stepsOf({ ...holding('2-2-2'), trees: [tree] }), [{ kind: 'setTreeAside', cause: 'newer' }])
+})

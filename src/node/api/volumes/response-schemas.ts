@@ -65,7 +65,7 @@ export const volumeStoreRowSchema = namedSchema('VolumeStore', 'The data on one 
     pool: 'The space in its pool.',
     poolProblem: 'Why the machine cannot use a pool.',
     aside:
-      'Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.',
+      'Old data that was set aside. Each directory has a subdirectory for each volume. With the cause `takeover` or `newer`, it may have writes that the volume lacks.',
   }),
 })
 

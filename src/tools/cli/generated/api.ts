@@ -5474,7 +5474,7 @@ export interface VolumeStore {
    */
   poolProblem?: string
   /**
-   * Old data that was set aside. Each directory has a subdirectory for each volume. After a `takeover`, it may have writes that the volume lacks.
+   * Old data that was set aside. Each directory has a subdirectory for each volume. With the cause `takeover` or `newer`, it may have writes that the volume lacks.
    * @maxItems 128
    */
   aside: readonly {
@@ -5482,7 +5482,7 @@ export interface VolumeStore {
     path: string
     /** @min 0 */
     sinceMs: number
-    cause: 'operation' | 'takeover' | 'forgotten'
+    cause: 'operation' | 'takeover' | 'forgotten' | 'newer'
     /** @maxItems 48 */
     volumes: readonly string[]
   }[]

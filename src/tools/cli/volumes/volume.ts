@@ -33,6 +33,7 @@ const asideTexts = {
   operation: 'by a move, an import or a restore',
   takeover: 'after another machine took over: any lost writes are here',
   forgotten: 'when the cluster no longer used it',
+  newer: 'after the restore of an older snapshot: it may be newer than the volume',
 } as const
 
 function notesOf({ volumes, stores }: VolumesResponse, nowMs: number): string[] {
