@@ -3,6 +3,7 @@
  * restricted label got a copy while no such unit existed, and a standby that lost its label went on copying.
  */
 import t from 'tap'
+import { volumeSets } from '../../../src/core/records/keyspace.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { request, setMetadata, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import {
@@ -73,6 +74,24 @@ for (const rule of [secureOnly, 'ExcludeMetadata=restricted.zone=dmz']) {
     t.match(setOf(cluster)?.shortage, /restricted\.zone/)
   })
 }
+
+t.test(
+  'a standby that has not joined a restored cluster yet does not break the rule',
+  async (t) => {
+    const { cluster } = await startSecureWriter(`${copies}\nVolumeCopies=3\n${secureOnly}`)
+    const set = await until(cluster, 'it lacks a standby', () => {
+      const found = setOf(cluster)
+      return found?.shortage !== undefined && found
+    })
+    const unknown = 'f'.repeat(32)
+    const restored = { ...set, standbys: [...set.standbys, unknown] }
+    const then = [volumeSets.put(restored, set.id)]
+    const { store } = storeContextOf(cluster)
+    await settled(cluster, store.transact({ compare: [], then, otherwise: [] }))
+    await cluster.runFor(3000)
+    t.ok(setOf(cluster)?.standbys.includes(unknown))
+  },
+)
 
 t.test('a volume without copies and units moves only to a secure machine', async (t) => {
   const { cluster, second, others } = await startSecureWriter(secureOnly)
