@@ -24,8 +24,12 @@ export function verificationAfterBackup(
   return last.dueMs > nextBackupMs ? last : { ...last, dueMs: Math.min(last.dueMs, soonMs) }
 }
 
+export const hasFoundDamage = (state: Verification): boolean =>
+  state?.failure?.code === 'JGD_BACKUP_DAMAGED'
+
 /**
- * Only a success clears a failure: a new backup shares its data with the damaged one.
+ * Only a success clears a failure: a new backup shares its data with the damaged one. A failure of another kind, such as an
+ * unreachable server, does not hide damage.
  *
  * The leader has written `startedMs`, and the machine that did the work `endedMs`. The next time stays close to the
  * leader's clock. Otherwise one machine with a wrong clock would make each verification due as soon as the last has ended.
@@ -38,7 +42,9 @@ export function verificationAfter(
   const fromMs = Math.min(Math.max(startedMs, endedMs), startedMs + verifyEveryMs)
   if (outcome === 'intact') return { dueMs: fromMs + verifyEveryMs, succeededMs: endedMs }
   const retry = { ...last, dueMs: fromMs + dayMs }
-  return outcome === 'cancelled' ? retry : { ...retry, failure: outcome }
+  if (outcome === 'cancelled') return retry
+  const failed = { ...retry, failure: outcome }
+  return hasFoundDamage(last) && !hasFoundDamage(failed) ? retry : failed
 }
 
 /** A time too far ahead was written by a wrong clock. */

@@ -2,6 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { listNames } from '../../base/text/text.ts'
 import { retentionOf } from '../../core/backups/retention.ts'
+import { hasFoundDamage } from '../../core/backups/verification.ts'
 import type { BackupTarget } from '../../core/records/schemas/backup.ts'
 import { problemOf } from '../volumes/volume-agent.ts'
 import {
@@ -20,6 +21,11 @@ export async function removeOldBackups(
   target: BackupTarget,
   written: string | undefined,
 ): Promise<void> {
+  // A new backup reuses the data that the repository has, so only the old ones may be intact.
+  if (hasFoundDamage(target.verification)) {
+    const warning = `the last verification has found damage, which new backups may share, so old ones are not removed. Next: jangada backup verify ${target.url}`
+    return work.update({ warnings: [warning] })
+  }
   await work.update({ step: 'removing old backups' })
   const retention = await removeUnused(work, target, written).then(
     () => ({}),

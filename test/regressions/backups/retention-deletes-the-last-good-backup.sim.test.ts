@@ -83,6 +83,34 @@ await t.test('a backup that has lost a part displaces no good one', async (t) =>
   t.match(restored, { code: 0, out: good, err: damaged })
 })
 
+await t.test(
+  'nothing is removed from a damaged target until a verification succeeds',
+  async (t) => {
+    const { cluster } = await f.startWithWorker()
+    const { repositories } = cluster
+    const good = await f.backUp(cluster)
+    await f.backUp(cluster)
+    await addTarget(cluster, f.keepOne)
+    // As in restic, each new backup of the volume shares the damaged data.
+    repositories.failure = (call, _machine, file) =>
+      call === 'read' && file === 'data.tar' ? 'JGD_BACKUP_DAMAGED' : undefined
+    t.match(await jangada(cluster, 'backup verify'), { code: 1, err: 'JGD_BACKUP_DAMAGED' })
+    const isKept = () => backupsIn(cluster).some(({ id }) => id === good)
+    t.match(await jangada(cluster, 'backup run'), { err: /^warning: /m })
+    t.ok(isKept())
+
+    repositories.failure = (call) => (call === 'check' ? 'JGD_BACKUP_TARGET' : undefined)
+    t.match(await jangada(cluster, 'backup verify'), { code: 1, err: 'JGD_BACKUP_TARGET' })
+    await f.backUp(cluster)
+    t.ok(isKept(), 'a verification that reads nothing does not disprove the damage')
+
+    repositories.failure = () => undefined
+    t.match(await jangada(cluster, 'backup verify'), { code: 0 })
+    t.notMatch((await jangada(cluster, 'backup run')).err, /^warning: /m)
+    t.equal(backupsIn(cluster).length, 1)
+  },
+)
+
 await t.test('old backups cannot be deleted', async (t) => {
   const { cluster } = await f.startWithWorker(f.keepOne)
   await f.backUp(cluster)

@@ -118,7 +118,7 @@ export const backupTaskSchema = Type.Object({
   restored: Type.Array(volumeName),
   /** What the operator should know. */
   notes: Type.Array(text, { maxItems: notesMax }),
-  /** Why `backup` may not be what the operator expects: others were passed over, or it lacks volumes. */
+  /** Why the backup may not be what the operator expects: others were passed over, it lacks volumes, or its target is damaged. */
   warnings: Type.Optional(Type.Array(text, { maxItems: notesMax })),
   /** Present once a whole backup is stored. */
   saved: Type.Optional(savedSchema),
