@@ -31,6 +31,9 @@ export function outcomeOf(services: readonly Progress[]): Outcome {
   return { kind: isIdle && open.length < services.length ? 'succeeded' : 'unfinished' }
 }
 
+const lastSucceeded = <Entry extends HistoryEntry>(history: readonly Entry[]): Entry | undefined =>
+  history.findLast(({ outcome }) => outcome?.kind === 'succeeded')
+
 /**
  * Returns the history with `entry` at its end, and with the outcome of the entry before it. The newest entry that has
  * succeeded stays, so that failed attempts cannot displace the one to go back to.
@@ -46,13 +49,13 @@ export function withEntry<Entry extends HistoryEntry>(
     ? { kind: 'failed', reason: `${failure.unit}: ${failure.reason}`.slice(0, 1024) }
     : previousOutcome
   const earlier = history.map((each) => (each === history.at(-1) ? { ...each, outcome } : each))
-  const working = earlier.findLast((each) => each.outcome?.kind === 'succeeded')
+  const working = lastSucceeded(earlier)
   const dropped = earlier.length < length ? undefined : earlier.find((each) => each !== working)
   return [...earlier.filter((each) => each !== dropped), entry]
 }
 
 export interface RollbackRequest {
-  /** The number of the entry to restore. The default is the one before the current one. */
+  /** The number of the entry to restore. The default is the previous one, which must not have failed if another has succeeded. */
   readonly to?: number
   /** The request is refused unless this is the number of the current entry. */
   readonly basedOn?: number
@@ -64,15 +67,30 @@ export function chooseEntry<Entry extends HistoryEntry>(
   { to, basedOn }: RollbackRequest,
   { what, command }: { readonly what: string; readonly command: (verb: string) => string },
 ): Entry {
-  const { number: current = 0, cause } = history.at(-1) ?? {}
+  const { number: current = 0, cause, restores } = history.at(-1) ?? {}
   const hint = `to list the revisions: ${command('history')}`
   if (basedOn !== undefined && basedOn !== current)
     throw new JangadaError('JGD_CONFLICT', `somebody else has changed ${what} meanwhile`, { hint })
+  const working = lastSucceeded(history)
+  /** Undefined unless the entry has failed, and another one has succeeded. */
+  const hintAgainst = (number: number | undefined): string | undefined => {
+    const outcome = history.find((each) => each.number === number)?.outcome
+    if (outcome?.kind !== 'failed' || working === undefined) return undefined
+    return `to restore the last revision that has succeeded: ${command('rollback')} --to ${working.number}`
+  }
   if (to === undefined && cause === 'automatic-rollback') {
     const message = `revision ${current - 1} of ${what} has failed, and the cluster has already rolled it back`
     throw new JangadaError('JGD_CONFLICT', message, {
-      hint: `to restore a revision anyway: ${command('rollback')} --to NUMBER`,
+      hint:
+        hintAgainst(restores) ?? `to restore a revision anyway: ${command('rollback')} --to NUMBER`,
     })
+  }
+  // Rollbacks would alternate between two failed entries. The caller chooses, because a longer step also undoes
+  // the changes of other services that have worked.
+  const better = to === undefined ? hintAgainst(current - 1) : undefined
+  if (better !== undefined) {
+    const message = `a rollback of ${what} would restore revision ${current - 1}, which has failed`
+    throw new JangadaError('JGD_CONFLICT', message, { hint: better })
   }
   const entry = history.find(({ number }) => number === (to ?? current - 1))
   if (entry !== undefined) return entry

@@ -44,7 +44,9 @@ export const rollback = defineCommand({
   builder: (yargs) =>
     withProjectOptions(yargs)
       .options({
-        to: wholeNumber('Number of the revision; by default the one before the current one'),
+        to: wholeNumber(
+          'Number of the revision; by default the previous one, unless that has failed',
+        ),
         ...waitOptions,
       })
       .epilogue(

@@ -16,7 +16,9 @@ export const rollback = defineCommand({
     yargs
       .positional('unit', unitOrTemplate)
       .options({
-        to: wholeNumber('Number of the revision; by default the one before the current one'),
+        to: wholeNumber(
+          'Number of the revision; by default the previous one, unless that has failed',
+        ),
         ...placementWaitOptions,
       })
       .example([
