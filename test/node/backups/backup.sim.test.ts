@@ -11,6 +11,7 @@ import {
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
 import * as volumes from '../../sim/helpers/volume-helpers.ts'
+import { jangada } from '../../tools/cli/simulated-environment.ts'
 import * as f from './fixture.ts'
 
 t.setTimeout(300_000)
@@ -276,3 +277,19 @@ void t.test(
     t.match(await f.alertsOf(cluster).then(String), 'JangadaBackupOverdue')
   },
 )
+
+void t.test('a target that cannot be read does not hide the backups of another', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const other = { ...f.source, url: 's3://other' }
+  await f.addTarget(cluster)
+  await f.addTarget(cluster, {}, other)
+  await f.backUp(cluster)
+  const { id } = f.backupsIn(cluster)[0]!
+  cluster.repositories.all.delete(other.url)
+  t.match(await jangada(cluster, 'backup ls'), { code: 1, out: id, err: 'cannot open s3://other' })
+  const listed = await jangada(cluster, 'backup ls --json')
+  t.equal(listed.code, 1)
+  t.match(JSON.parse(listed.out), { backups: [{ id }] })
+  cluster.repositories.all.delete(f.url)
+  t.match(await jangada(cluster, 'backup ls'), { code: 1, err: 'JGD_BACKUP_NO_REPOSITORY' })
+})

@@ -1,7 +1,7 @@
 /** `jangada backup`. The cluster does the work; the commands only begin it and show its progress. */
 import type { InferredOptionTypes } from 'yargs'
 import { omissionLines } from '../../../base/backups/omissions.ts'
-import { JangadaError } from '../../../base/errors.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { cronWarnings, utcText } from '../../../base/units/schedules.ts'
 import type {
@@ -216,6 +216,21 @@ async function listOne(args: GlobalArguments, source: BackupSource) {
   return backups.map((each) => ({ ...each, url }))
 }
 
+/** A target that is out of reach must not hide the backups of the others. Rejects if none can be listed. */
+async function listEach(args: GlobalArguments, sources: readonly BackupSource[]) {
+  const results = await Promise.allSettled(sources.map((source) => listOne(args, source)))
+  const lists = results.filter((result) => result.status === 'fulfilled')
+  for (const [at, result] of results.entries()) {
+    if (result.status === 'fulfilled') continue
+    if (lists.length === 0) throw result.reason
+    args.environment.stderr(
+      `warning: the list lacks the backups of ${sources[at]?.url}: ${describeError(result.reason)}\n`,
+    )
+    args.setExitCode(1)
+  }
+  return lists.flatMap(({ value }) => value)
+}
+
 function gapLines({ id, gaps }: BackupRow): string[] {
   const { missing = [], leftOut = [] } = gaps ?? {}
   const lines = [
@@ -263,8 +278,7 @@ const ls = defineCommand({
       environment.stderr(`a ${task.kind} runs: ${progressText(task)}\n`)
     const sources =
       target === undefined ? targets.map(({ url }) => ({ url })) : [await sourceOf(args)]
-    const lists = sources.map((source) => listOne(args, source))
-    const backups = (await Promise.all(lists)).flat()
+    const backups = await listEach(args, sources)
     if (json) return printJson(environment, { targets, task, backups })
     const next = `there are no backups\nnext: ${targets[0] ? 'jangada backup run' : 'jangada backup add TARGET'}`
     printTable<(typeof backups)[number]>(
