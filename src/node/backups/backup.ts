@@ -40,6 +40,9 @@ import { endsAttempt, forEachBundle, requireNoErrors, type Work } from './work.t
 /** After a node has restarted, the second export may begin before the machine counts as lost, and fail too. */
 const exportAttemptsMax = 3
 
+/** A cluster with several targets refuses the command without one. */
+const backUpAgainHint = ({ url }: Work['task']): string => `run "jangada backup run ${url}"`
+
 /** If a volume or a blob cannot be read, it stores all others as a partial backup, and then rejects. */
 export async function backUp(work: Work): Promise<void> {
   const { backups, notes, store, task } = work
@@ -53,7 +56,7 @@ export async function backUp(work: Work): Promise<void> {
     await work.update({ step: 'manifest' })
     id = await backups.writeManifest(manifest)
     await requireStoredParts(work, id, manifest)
-    requireNoErrors(errors, `backup ${id} is partial, and lacks`, 'run "jangada backup run"')
+    requireNoErrors(errors, `backup ${id} is partial, and lacks`, backUpAgainHint(task))
     const { revision } = manifest
     const volumes = volumesIn({ manifest, lost: [] })
     await work.update({
@@ -70,7 +73,7 @@ export async function backUp(work: Work): Promise<void> {
 }
 
 /** Until its manifest is written, a part looks like a leftover to whoever cleans the repository up. */
-async function requireStoredParts({ backups }: Work, id: string, { parts }: Manifest) {
+async function requireStoredParts({ backups, task }: Work, id: string, { parts }: Manifest) {
   let unreadable: readonly string[] = []
   // The removal of old backups reports a list that fails.
   const snapshots = await backups.repository
@@ -80,7 +83,7 @@ async function requireStoredParts({ backups }: Work, id: string, { parts }: Mani
   const lost = lostOf(parts, new Set([...snapshots.map((each) => each.id), ...unreadable]))
   if (lost.length === 0) return
   const message = `backup ${id} is partial: the target has lost ${listNames(lost)}`
-  throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint: 'run "jangada backup run"' })
+  throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint: backUpAgainHint(task) })
 }
 
 /** Resolves with their manifest, and with the errors of the volumes and blobs that could not be read. */
@@ -224,7 +227,7 @@ async function requireLastSuccess({ store, task, clusterId }: Work, found: Inspe
   if (target?.success === undefined || !verifiesTarget(task, target)) return
   if (found.clusterId === clusterId && found.revision >= target.success.revision) return
   const message = `the target has lost all or part of the backup of ${utcText(target.success.startedMs)}; a restore would take ${describeBackup(found)}`
-  const hint = 'run "jangada backup run", and then "jangada backup verify"'
+  const hint = `${backUpAgainHint(task)}, and then "jangada backup verify ${task.url}"`
   throw new JangadaError('JGD_BACKUP_DAMAGED', message, { hint })
 }
 

@@ -11,6 +11,7 @@ import {
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
 import * as volumes from '../../sim/helpers/volume-helpers.ts'
+import { pipedTerminal } from '../../tools/cli/fixture.ts'
 import { jangada } from '../../tools/cli/simulated-environment.ts'
 import * as f from './fixture.ts'
 
@@ -292,4 +293,19 @@ void t.test('a target that cannot be read does not hide the backups of another',
   t.match(JSON.parse(listed.out), { backups: [{ id }] })
   cluster.repositories.all.delete(f.url)
   t.match(await jangada(cluster, 'backup ls'), { code: 1, err: 'JGD_BACKUP_NO_REPOSITORY' })
+})
+
+void t.test('with two targets, the advised commands name theirs', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const follow = async ({ out, err }: { out: string; err: string }) => {
+    const advice = /^next: .*?jangada (backup [^"\n]*)/m.exec(out + err)?.[1] ?? ''
+    return (await jangada(cluster, advice)).code
+  }
+  await f.addTarget(cluster)
+  const terminal = pipedTerminal('secret\n')
+  t.equal(await follow(await jangada(cluster, 'backup add /mnt/backup', { terminal })), 0)
+  await f.backUp(cluster)
+  await f.backUp(cluster)
+  f.snapshotsIn(cluster).pop()
+  t.equal(await follow(await jangada(cluster, `backup verify ${f.url}`)), 0)
 })

@@ -197,7 +197,7 @@ function addedLines({ target, volumes, stops, leftOut }: AddedBackupTarget): str
     ...stopLines,
     ...omissionLines(leftOut),
     'Keep the passphrase outside the cluster: without it, nobody can read the backups',
-    'next: jangada backup run',
+    `next: jangada backup run ${target.url}`,
   ]
 }
 
@@ -280,7 +280,7 @@ const ls = defineCommand({
       target === undefined ? targets.map(({ url }) => ({ url })) : [await sourceOf(args)]
     const backups = await listEach(args, sources)
     if (json) return printJson(environment, { targets, task, backups })
-    const next = `there are no backups\nnext: ${targets[0] ? 'jangada backup run' : 'jangada backup add TARGET'}`
+    const next = `there are no backups\nnext: ${targets[0] ? `jangada backup run ${targets[0].url}` : 'jangada backup add TARGET'}`
     printTable<(typeof backups)[number]>(
       args,
       [
