@@ -76,7 +76,12 @@ export interface AgentOptions
   readonly store: StoreAccess
   readonly volumeAgent?: Pick<
     VolumeAgent,
-    'reinstall' | 'poolFailureOf' | 'failoverVolumes' | 'sendLastRounds' | 'withdrawLastRounds'
+    | 'reinstall'
+    | 'releaseLost'
+    | 'poolFailureOf'
+    | 'failoverVolumes'
+    | 'sendLastRounds'
+    | 'withdrawLastRounds'
   >
   readonly floatingDevice: FloatingDevice
   readonly kernelNetwork: KernelNetwork

@@ -250,6 +250,19 @@ export class VolumeAgent {
     return this.#attempt('reinstall', () => this.#engine.run('', install))
   }
 
+  /** Removes the engine's entry for a volume in the pool, if the pool has lost its data. Never rejects. */
+  releaseLost(volume: string): Promise<void> {
+    const { data, entropy } = this.#context
+    const release = async (): Promise<void> => {
+      // An operation may have brought new data since the caller has looked.
+      const { trees } = await data.list()
+      if (trees.some(({ wasInstalled, volumes }) => wasInstalled && volumes.includes(volume)))
+        return
+      await data.release([volume], plainAsideOf(toHex(entropy.bytes(8))))
+    }
+    return this.#attempt('release', () => this.#engine.run('', release))
+  }
+
   #update(): void {
     const { plans, machineId, signal, clock } = this.#context
     if (signal.aborted || plans.sets.revision === undefined) return

@@ -365,3 +365,41 @@ t.test('a volume does not move to a machine that has room for only one of its un
   await t.rejects(begin(cluster, { ...move, to: small!.id }), { code: 'JGD_VOLUME_TIED' })
   t.equal((await begin(cluster, move)).to, large?.id)
 })
+
+/** The owner comes back with an empty pool, as after the replacement of the pool's disk. Its engine keeps the volume. */
+async function losePool(rules: string) {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, rules)
+  const [standby] = await untilCopied(cluster)
+  await cluster.runFor(3000)
+  owner.losePower()
+  owner.engine.volumes.trees.clear()
+  owner.engine.volumes.snapshots.clear()
+  owner.restorePower()
+  return { cluster, owner, standby: standby! }
+}
+
+const untilMissing = (cluster: SimulatedCluster) =>
+  until(cluster, 'it is missing', () => cluster.records.volumes.values[0]?.state === 'missing')
+
+t.test('a volume that its pool has lost fails over by its policy', async (t) => {
+  const { cluster, standby } = await losePool('VolumeFailoverAfter=30s')
+  t.equal((await untilWritten(cluster)).name, standby.name)
+  await untilCopied(cluster)
+})
+
+t.test('a volume that its pool has lost is missing, and an operator can fail over', async (t) => {
+  const { cluster, standby } = await losePool('VolumeCopies=2')
+  await untilMissing(cluster)
+  await begin(cluster, { kind: 'failover', volume: 'data' })
+  t.equal((await untilWritten(cluster)).name, standby.name)
+})
+
+t.test('a volume that its pool has lost starts empty when it is forgotten', async (t) => {
+  const { cluster, owner } = await losePool('VolumeCopies=2')
+  await untilMissing(cluster)
+  const forgottenMs = cluster.time.nowMs
+  await request(cluster, 'DELETE', '/v1/volumes/data?force=true')
+  t.equal((await untilWritten(cluster)).name, owner.name)
+  t.ok(Number(owner.engine.volumes.read('data')?.[0]?.split(' ')[1]) > forgottenMs)
+})

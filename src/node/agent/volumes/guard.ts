@@ -5,6 +5,8 @@
  * - It holds volumes (`Volumes.hold`): a recorded volume until it is forgotten, and any other while its unit is here.
  * - It notes in a volume's record that the volume exists. If the volume is gone later, its units wait.
  *
+ * A volume in the pool is only an entry in the engine, which outlasts a pool that has lost the data. So the pool is asked too.
+ *
  * The engine also creates a missing host path. So the record of `UNIT:paths` notes each path that has existed.
  */
 import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
@@ -14,6 +16,7 @@ import {
   type HostConfig,
   projectLabel,
 } from '../../../base/units/container-spec.ts'
+import { once } from '../../../base/collections/memoize.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
@@ -48,9 +51,9 @@ import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts
 import type { StoreAccess } from '../../replica/store-access.ts'
 import type { VolumeAgent } from '../../volumes/volume-agent.ts'
 import { StartNotAllowed } from '../fence.ts'
-import type { VolumeStore } from '../../../ports/engine/volume-store.ts'
+import type { StoredData, VolumeStore } from '../../../ports/engine/volume-store.ts'
 
-/** Time between two checks on a machine that has volumes. A check lists the records and the held volumes. */
+/** Time between two checks on a machine that has volumes. A check lists the records, the held volumes and the pool. */
 const checkEveryMs = 10_000
 
 export interface VolumeGuardOptions {
@@ -66,7 +69,7 @@ export interface VolumeGuardOptions {
   readonly containers: Pick<Containers, 'volume'>
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
   readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
-  readonly volumeAgent?: Pick<VolumeAgent, 'reinstall' | 'poolFailureOf'>
+  readonly volumeAgent?: Pick<VolumeAgent, 'reinstall' | 'releaseLost' | 'poolFailureOf'>
   /** The units on this machine. Undefined while they are not known. */
   readonly placedUnits: () => readonly { readonly name: string }[] | undefined
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
@@ -148,23 +151,40 @@ export class VolumeGuard {
     job,
     waitsForAttach,
   }: ContainerUnitSpec): Promise<void> {
-    const { containers, volumeStore, volumeAgent } = this.#options
+    const { containers, facts, volumeAgent, volumeStore } = this.#options
     const needsPool = volumePolicy !== undefined && job === undefined && !waitsForAttach
     for (const name of needs.volumes?.filter((each) => !isHostPathsVolume(each)) ?? []) {
       const { isPooled = false } = await containers.volume(name)
       if (!isPooled && !needsPool) continue
-      // After a boot, the pool may not be mounted yet.
-      await (isPooled ? volumeStore.list() : volumeStore.reserve(true, 0)).catch(
-        (error: unknown) => {
-          throw new StartNotAllowed(noPoolMessage(name, describeError(error)), 'unusable-volume')
-        },
-      )
-      if (isPooled) continue
-      const failure = volumeAgent?.poolFailureOf(name)
-      throw failure === undefined
-        ? new StartNotAllowed(poolingMessage(name), 'volume-pool')
-        : new StartNotAllowed(poolingFailedMessage(name, failure), 'unusable-volume')
+      const refuse = (error: unknown): never => {
+        throw new StartNotAllowed(noPoolMessage(name, describeError(error)), 'unusable-volume')
+      }
+      if (!isPooled) {
+        await volumeStore.reserve(true, 0).catch(refuse)
+        const failure = volumeAgent?.poolFailureOf(name)
+        throw failure === undefined
+          ? new StartNotAllowed(poolingMessage(name), 'volume-pool')
+          : new StartNotAllowed(poolingFailedMessage(name, failure), 'unusable-volume')
+      }
+      // After a boot, this mounts the pool.
+      if (await this.#isInPool(name, () => volumeStore.list()).catch(refuse)) continue
+      // The record of a volume that was forgotten has no state. The next attempt finds no such volume.
+      if ((await this.#recordOf(name))?.state === undefined) await volumeAgent?.releaseLost(name)
+      throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
     }
+  }
+
+  /** Rejects if the pool cannot be read. A pool that is unmounted during a listing looks empty, so a loss needs two. */
+  async #isInPool(name: string, list: () => Promise<StoredData>): Promise<boolean> {
+    const isIn = ({ trees }: StoredData): boolean =>
+      trees.some((tree) => tree.isPooled && tree.wasInstalled && tree.volumes.includes(name))
+    return isIn(await list()) || isIn(await this.#options.volumeStore.list())
+  }
+
+  /** For a volume that the engine has. Undefined while the pool cannot be read, which `PoolUnwritable` reports. */
+  async #hasData(name: string, list: () => Promise<StoredData>): Promise<boolean | undefined> {
+    const { isPooled } = await this.#options.containers.volume(name)
+    return isPooled ? this.#isInPool(name, list).catch(() => undefined) : true
   }
 
   async #requirePaths(spec: ContainerUnitSpec, config: HostConfig): Promise<void> {
@@ -222,11 +242,14 @@ export class VolumeGuard {
     const wanted = new Map<string, string>(mounted)
     for (const name of records.keys()) wanted.set(name, '')
     const held = new Map((await engine.held(clusterId)).map(({ volume, unit }) => [volume, unit]))
+    const list = once(() => this.#options.volumeStore.list())
     for (const [volume, unit] of wanted) {
       const record = records.get(volume)
       if (isHostPathsVolume(volume) || record?.value.isLocked === true) continue
       const exists = held.has(volume) || (await this.#hold(volume, unit))
-      if (record !== undefined) await this.#writeState(record, exists)
+      if (record === undefined) continue
+      const hasData = exists && (await this.#hasData(volume, list))
+      if (hasData !== undefined) await this.#writeState(record, hasData)
     }
     const placed = this.#options.placedUnits()?.map(({ name }) => name)
     // No unit has the empty name, so the hold for a record ends with that record.

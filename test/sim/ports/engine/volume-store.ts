@@ -175,7 +175,7 @@ export class SimulatedVolumeStore implements VolumeStore {
     const containers = this.#engine.usersOf(volume)
     const directory = this.#disk.volumes.get(volume)?.directory
     if (directory === undefined) return undefined
-    const bytes = measures ? directory.lines.length * lineBytes : 0
+    const bytes = measures ? this.#find(volume, undefined).lines.length * lineBytes : 0
     return { labels: directory.labels, bytes, containers }
   }
 
@@ -380,10 +380,9 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   #find(volume: string, tree: string | undefined): Directory {
-    const found =
-      tree === undefined
-        ? this.#disk.volumes.get(volume)?.directory
-        : this.#tree(tree).directories.get(volume)
+    const own = this.#disk.volumes.get(volume)
+    const home = tree ?? own?.tree
+    const found = home === undefined ? own?.directory : this.#tree(home).directories.get(volume)
     if (found === undefined) throw failed(`volume ${volume}: no such directory`)
     return found
   }
