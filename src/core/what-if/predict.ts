@@ -63,7 +63,9 @@ function* aftermathOf(facts: LossFacts, loss: Loss): Generator<undefined, Afterm
   const machines = new Map(
     facts.machines.map((each) => [each.id, loss.machines.has(each.id) ? asLost(each) : each]),
   )
-  const votes = facts.voters.filter((id) => machines.get(id)?.status === 'ready').length
+  const votes = facts.voters.filter(
+    (id) => machines.get(id)?.status === 'ready' && !facts.silentVoters.has(id),
+  ).length
   const keepsQuorum = loss.keepsQuorum === true || votes >= majorityOf(facts.voters.length)
   const fenced = new Set<string>()
   yield* forEachYielding(facts.fences, ({ unit }) => fenced.add(unit))

@@ -56,6 +56,8 @@ export interface LossFacts extends HolderInput {
   readonly snapshot: Snapshot
   /** The ids of the machines that vote. */
   readonly voters: readonly string[]
+  /** Those whose members do not answer the leader. Such a machine may be ready, for example with a read-only disk. */
+  readonly silentVoters: ReadonlySet<string>
   readonly fences: readonly Fence[]
   /** One for each bundle of volumes. */
   readonly situations: readonly Situation[]

@@ -21,15 +21,22 @@ interface Context extends Pick<StoreContext, 'clock'> {
   readonly store: StoreAccess
 }
 
-/** By default it rejects with JGD_NO_QUORUM, because an answer from old records would be of no use. */
+interface Options {
+  /** The default rejects with JGD_NO_QUORUM, because an answer from old records would be of no use. */
+  readonly consistency?: Consistency
+  /** The member ids of the voters that do not answer the leader. Only a prediction of the quorum needs them. */
+  readonly silentVoters?: readonly number[]
+}
+
 export async function readLossFacts(
   context: Context,
   slices: TimeSlices,
-  consistency?: Consistency,
+  { consistency, silentVoters = [] }: Options = {},
 ): Promise<LossFacts> {
   const { store, clock } = context
   const { cluster, model } = await readVolumeModel(context, consistency)
   const voters = new Set<number>((await store.view()).voters)
+  const silent = cluster.members.filter(({ memberId }) => silentVoters.includes(memberId))
   const addresses = await listRecords(store, floatingAddresses, 'local')
   // A lock ends with its operation, whether that succeeds or not.
   const volumes = cluster.volumes.map(({ isLocked: _isLocked, ...volume }) => volume)
@@ -38,6 +45,7 @@ export async function readLossFacts(
     machines: [...cluster.machines.values()],
     members: new Set(cluster.members.map(({ machineId }) => machineId)),
     voters: cluster.members.flatMap((each) => (voters.has(each.memberId) ? each.machineId : [])),
+    silentVoters: new Set(silent.map(({ machineId }) => machineId)),
     addresses: addresses.map(({ value }) => value),
     snapshot: await snapshotOf({ ...cluster, volumes }, clock),
     fences: await slices.runToEnd(fencesOf(cluster)),

@@ -9,9 +9,11 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readDataUsers } from '../../backups/coverage.ts'
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { silentVotersOf } from '../../leader/voters/quorum-report.ts'
 import { readLossFacts } from '../../what-if/facts.ts'
 import { Predictor } from '../../what-if/predictor.ts'
 import type { ApiContext } from '../context.ts'
+import { requestReport } from '../members/quorum.ts'
 import { type Route, route } from '../route.ts'
 import { findMachine } from './find-machine.ts'
 import {
@@ -80,7 +82,9 @@ async function answer(
   signal: AbortSignal,
 ): Promise<WhatIfResponse> {
   const slices = new TimeSlices(context.clock)
-  const facts = await readLossFacts(context, slices)
+  const report = await requestReport(context)
+  const silentVoters = report === undefined ? [] : silentVotersOf(report)
+  const facts = await readLossFacts(context, slices, { silentVoters })
   const predictor = new Predictor(context, facts, slices)
   const all = facts.machines
     .filter(({ status }) => status !== 'left')

@@ -75,7 +75,7 @@ export async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
 }
 
 /** Returns undefined when no leader answers. The cluster may then have lost its quorum. */
-async function requestReport(context: ApiContext): Promise<QuorumReport | undefined> {
+export async function requestReport(context: ApiContext): Promise<QuorumReport | undefined> {
   try {
     return await context.quorum()
   } catch (error) {

@@ -38,7 +38,7 @@ import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { type ControllerContext, type LeaderTerm, followViews } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
-import type { QuorumReport } from '../voters/quorum-report.ts'
+import { type QuorumReport, silentVotersOf } from '../voters/quorum-report.ts'
 import type { Forecast, ForecastInput, ForecastSummary } from './forecast.ts'
 import { targetKeyOf } from '../../backups/tasks.ts'
 import { readOperations } from '../../cluster-state/operations.ts'
@@ -138,11 +138,12 @@ export class FactSource {
       own.schedules,
       this.#sources.model.states,
     ]
-    const voters = this.#sources
-      .quorum()
-      .members.flatMap((each) => (each.isVoter ? each.memberId : []))
+    const quorum = this.#sources.quorum()
+    const voters = quorum.members.flatMap((each) => (each.isVoter ? each.memberId : []))
+    const silentVoters = silentVotersOf(quorum)
     return {
-      version: JSON.stringify([views.map(({ revision }) => revision), voters]),
+      version: JSON.stringify([views.map(({ revision }) => revision), voters, silentVoters]),
+      silentVoters,
       report: (machine) => own.reports.get(machine)?.value,
       machines: records.machines.values.filter(({ status }) => status !== 'left').length,
       units: Math.max(records.units.items.size, records.placements.items.size),

@@ -56,6 +56,8 @@ export interface ForecastInput {
   readonly machines: number
   readonly units: number
   readonly report: Situation['report']
+  /** The ids of their members. */
+  readonly silentVoters: readonly number[]
 }
 
 interface Round {
@@ -137,10 +139,10 @@ export class Forecast {
     this.#nextRoundMs = beganMs + changedEveryMs
   }
 
-  async #round({ version, units }: ForecastInput, beganMs: number): Promise<Round> {
+  async #round({ version, units, silentVoters }: ForecastInput, beganMs: number): Promise<Round> {
     const { clock } = this.#context
     const slices = new TimeSlices(clock, this.#signal)
-    const facts = await readLossFacts(this.#context, slices, 'local')
+    const facts = await readLossFacts(this.#context, slices, { consistency: 'local', silentVoters })
     const predictor = new Predictor(this.#context, facts, slices)
     const worst = new WorstLosses()
     const critical: string[] = []

@@ -34,6 +34,9 @@ export const quorumReportSchema = Type.Object({
 })
 export type QuorumReport = Type.Static<typeof quorumReportSchema>
 
+export const silentVotersOf = ({ members }: QuorumReport): number[] =>
+  members.flatMap((each) => (each.isVoter && !each.isReachable ? each.memberId : []))
+
 export const quorumCall = defineCall({
   name: 'member.quorum',
   callers: 'trusted',

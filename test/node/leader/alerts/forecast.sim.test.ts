@@ -1,6 +1,9 @@
 import t from 'tap'
 import type { AlertsResponse } from '../../../../src/node/api/alerts/response-schemas.ts'
-import type { KeptLosses } from '../../../../src/node/api/machines/response-schemas.ts'
+import type {
+  KeptLosses,
+  WhatIfResponse,
+} from '../../../../src/node/api/machines/response-schemas.ts'
 import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
 import { states } from '../../../../src/core/records/keyspace.ts'
 import { predictLoss } from '../../../../src/core/what-if/predict.ts'
@@ -132,7 +135,13 @@ t.test('a prediction is outdated as soon as the copy is too old for a failover',
     context as never,
     { electedMs: -Infinity, signal: new AbortController().signal } as LeaderTerm,
   )
-  const input = { version: '', machines: 3, units: 1, report: facts.situations[0]!.report }
+  const input = {
+    version: '',
+    machines: 3,
+    units: 1,
+    silentVoters: [],
+    report: facts.situations[0]!.report,
+  }
   await until(cluster, 'the round has ended', () => forecast.update(input))
   const loss = {
     machines: new Set([owner.id]),
@@ -145,4 +154,26 @@ t.test('a prediction is outdated as soon as the copy is too old for a failover',
     pairs.add(`${survives} ${forecast.summary(input, false)?.isCurrent}`)
   }
   t.same([...pairs], ['true true', 'false false'])
+})
+
+t.test('a ready machine whose member cannot write its log has no vote', async (t) => {
+  const cluster = await startVolumeCluster()
+  await cluster.runFor(70_000)
+  const [sick, ...others] = cluster.machines.toSorted(
+    (a, b) => Number(a === cluster.leader?.machine) - Number(b === cluster.leader?.machine),
+  )
+  sick!.disk.capacityBytes = 0
+  sick!.crash()
+  sick!.startIfStopped()
+  await startUnit(cluster, 'app.service', unitFile(''))
+  await cluster.runFor(30_000)
+  t.ok(cluster.records.machines.values.every(({ status }) => status === 'ready'))
+  const expected = others.map(({ name }) => name).toSorted()
+  const { losses } = await request<WhatIfResponse>(cluster, 'GET', '/v1/what-if')
+  t.same(
+    losses.flatMap(({ name, keepsQuorum }) => (keepsQuorum ? [] : name)),
+    expected,
+  )
+  const kept = await settled(cluster, cluster.leader!.machine.process!.core!.askForecast(false))
+  t.same(kept?.critical, expected)
 })
