@@ -5,12 +5,12 @@ import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
 import { parseSnapshotId } from './snapshots.ts'
-import type { Machines } from './standbys.ts'
+import { canTakeOver, type Machines } from './standbys.ts'
 
 export interface CopySummary {
   readonly machine: string
   readonly machineName: string
-  /** Only a ready machine can take over. */
+  /** Only a ready machine whose pool is not broken can take over. */
   readonly isReady: boolean
   /** The copy has all writes before this time. Both are absent until the first copy is complete. */
   readonly takenMs?: number
@@ -31,7 +31,7 @@ export const copiesOf = (
       return {
         machine: id,
         machineName: machine(id)?.name ?? id,
-        isReady: machine(id)?.status === 'ready',
+        isReady: canTakeOver(machine(id)),
         ...(takenMs !== undefined && { takenMs, ageMs: Math.max(0, nowMs - takenMs) }),
         ...(error !== undefined && { error }),
       }

@@ -29,13 +29,15 @@ export function hasBrokenPool(machine: MachineRecord | undefined): boolean {
 export const takesData = (machine: MachineRecord | undefined): boolean =>
   conditionOf(machine, 'PoolUnwritable') === undefined
 
+export const canTakeOver = (machine: MachineRecord | undefined): boolean =>
+  machine?.status === 'ready' && !hasBrokenPool(machine)
+
 /** The standbys that are ready and can continue with a copy, the newest copy first. */
 export const readyCopies = (set: VolumeSet, machines: Machines) =>
   set.standbys
     .flatMap((machine) => {
       const snapshot = copyOn(machines, machine, set.id)
-      const record = machines.machine(machine)
-      const isReady = record?.status === 'ready' && !hasBrokenPool(record)
+      const isReady = canTakeOver(machines.machine(machine))
       return snapshot === undefined || !isReady ? [] : [{ machine, snapshot }]
     })
     .toSorted((a, b) => newestFirst(a.snapshot, b.snapshot))

@@ -859,10 +859,10 @@ export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one m
   name: string('The name of the volume, or `UNIT:paths` for the writable host paths of a unit.'),
   machine: machineIdField,
   machineName: nullable(machineNameField),
-  status: Type.Enum(['ready', 'missing', 'off', 'lost', 'left'], {
+  status: Type.Enum(['ready', 'missing', 'unwritable', 'off', 'lost', 'left'], {
     title: 'VolumeStatus',
     description:
-      '`missing`: the machine is ready, but the volume is gone. Otherwise the status of the machine.',
+      '`missing`: the machine is ready, but the volume is gone. `unwritable`: its pool cannot be written. Otherwise the status of the machine.',
   }),
   driver: string('The volume driver of the engine, or `host-path`.'),
   units: strings('The units that use the volume, on any machine.'),

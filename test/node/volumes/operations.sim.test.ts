@@ -3,6 +3,7 @@ import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { serviceStatuses } from '../../../src/core/records/keyspace.ts'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
+import type { VolumesResponse } from '../../../src/node/api/response-schemas.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { provenAfterMs } from '../../../src/core/volumes/next-step.ts'
 import { cancelOperation } from '../../../src/node/volumes/client.ts'
@@ -402,4 +403,29 @@ t.test('a volume that its pool has lost starts empty when it is forgotten', asyn
   await request(cluster, 'DELETE', '/v1/volumes/data?force=true')
   t.equal((await untilWritten(cluster)).name, owner.name)
   t.ok(Number(owner.engine.volumes.read('data')?.[0]?.split(' ')[1]) > forgottenMs)
+})
+
+t.test('a volume and its copy are not ready while their pools cannot be written', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster, 'VolumeCopies=2')
+  const [standby] = await untilCopied(cluster)
+  const read = async () => (await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')).volumes
+  const setReadOnly = async (isReadOnly: boolean): Promise<void> => {
+    for (const { engine } of [owner, standby!]) engine.volumes.isPoolReadOnly = isReadOnly
+    await until(cluster, 'both machines have reported it', () => {
+      const sick = cluster.records.machines.values.filter(({ conditions }) => conditions)
+      return sick.length === (isReadOnly ? 2 : 0)
+    })
+    await cluster.runFor(1000)
+  }
+  await setReadOnly(true)
+  const [row] = await read()
+  t.equal(row?.status, 'unwritable')
+  t.equal(row?.copies?.standbys.find(({ machine }) => machine === standby?.id)?.isReady, false)
+  await t.rejects(request(cluster, 'DELETE', '/v1/volumes/data?force=true'), /JGD_CONFLICT/)
+  await request(cluster, 'DELETE', '/v1/units/db.service')
+  await cluster.runFor(5000)
+  await t.rejects(request(cluster, 'DELETE', '/v1/volumes/data'), /JGD_CONFLICT/, 'it has a copy')
+  await setReadOnly(false)
+  t.match(await read(), [{ status: 'ready', copies: { standbys: [{ isReady: true }] } }])
 })

@@ -50,7 +50,7 @@ export const volumeCopiesSchema = namedSchema('VolumeCopies', 'The copies of a p
   standbys: list(
     Type.Object({
       ...machine,
-      isReady: boolean('The machine is ready.'),
+      isReady: boolean('The machine is ready, and its pool is not broken.'),
       takenMs: Optional(time('The time of its copy; absent until the first one is complete.')),
       ageMs: Optional(number('The age of that copy.')),
       error: Optional(string('Why the last round has failed.')),

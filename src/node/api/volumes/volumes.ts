@@ -5,6 +5,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { volumes, volumeSets } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -30,6 +31,7 @@ import { listNames } from '../../../base/text/text.ts'
 import type { VolumeOperation } from '../../../core/records/schemas/volume.ts'
 import { copiesOf } from '../../../core/volumes/copies.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
+import { takesData } from '../../../core/volumes/standbys.ts'
 import { readVolumeRecords, VolumeModel, type VolumeRecords } from '../../volumes/operations.ts'
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { operationRow } from './operations.ts'
@@ -101,7 +103,7 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
       ...(set.shortage !== undefined && { shortage: redactOthers(set.shortage) }),
     }
     return {
-      ...rowOf(visible, record, unitsByVolume),
+      ...rowOf(visible, record, unitsByVolume, set !== undefined),
       ...(copies && { copies }),
       ...(operation && { operation: { ...operation, volumes: own(operation.volumes) } }),
     }
@@ -140,18 +142,29 @@ function rowOf(
   records: ClusterRecords,
   { name, machine, driver, sinceMs, state }: VolumeRecord,
   unitsByVolume: ReadonlyMap<string, readonly string[]>,
+  isPooled: boolean,
 ): VolumeRow {
   const machineRecord = records.machines.get(machine)
-  const status = machineRecord ? statusOf(machineRecord) : 'left'
   return {
     name,
     machine,
     machineName: machineRecord?.name ?? null,
-    status: status === 'ready' && state === 'missing' ? state : status,
+    status: volumeStatusOf(machineRecord, state, isPooled),
     driver,
     units: unitsByVolume.get(name) ?? [],
     sinceMs,
   }
+}
+
+function volumeStatusOf(
+  machine: MachineRecord | undefined,
+  state: VolumeRecord['state'],
+  isPooled: boolean,
+): VolumeRow['status'] {
+  const status = machine ? statusOf(machine) : 'left'
+  if (status !== 'ready') return status
+  if (state === 'missing') return state
+  return isPooled && !takesData(machine) ? 'unwritable' : status
 }
 
 /** Throws JGD_CONFLICT. An operation whose machine is lost may never end, so it is no obstacle. */
@@ -162,7 +175,7 @@ function requireMayForget(records: ClusterRecords, row: VolumeRow, force: boolea
   const usingUnit = records.placements.find(
     ({ value }) => value.machine === row.machine && row.units.includes(value.unit),
   )?.value.unit
-  if (usingUnit !== undefined && status === 'ready') {
+  if (usingUnit !== undefined && (status === 'ready' || status === 'unwritable')) {
     const message = `${usingUnit} uses ${name} on ${row.machineName ?? 'its machine'}`
     throw refuse(message, `run "jangada unload ${usingUnit}" first`)
   }

@@ -1,6 +1,6 @@
 /** `npm run generate` writes this file from the OpenAPI document. Do not edit it. */
 
-export type VolumeStatus = 'ready' | 'missing' | 'off' | 'lost' | 'left'
+export type VolumeStatus = 'ready' | 'missing' | 'unwritable' | 'off' | 'lost' | 'left'
 
 /** The role that an operator prefers; `auto` leaves the choice to the cluster. */
 export type RolePreference = 'auto' | 'voter' | 'worker'
@@ -5328,7 +5328,7 @@ export interface VolumeCopies {
     machine: string
     /** Its name. */
     machineName: string
-    /** The machine is ready. */
+    /** The machine is ready, and its pool is not broken. */
     isReady: boolean
     /** The time of its copy; absent until the first one is complete. In Unix milliseconds. */
     takenMs?: number
@@ -5441,7 +5441,7 @@ export interface VolumeRow {
   machine: string
   /** The name of the machine. */
   machineName: string | null
-  /** `missing`: the machine is ready, but the volume is gone. Otherwise the status of the machine. */
+  /** `missing`: the machine is ready, but the volume is gone. `unwritable`: its pool cannot be written. Otherwise the status of the machine. */
   status: VolumeStatus
   /** The volume driver of the engine, or `host-path`. */
   driver: string

@@ -50,6 +50,7 @@ export async function announceMoves(args: GlobalArguments, machine: string): Pro
 
 /** Undefined if the volume is moving, or waits for its turn. */
 export function whyVolumeStays({ name, status, operation }: VolumeRow): string | undefined {
+  if (status === 'unwritable') return `volume ${name} cannot move: its pool cannot be written`
   if (status !== 'ready') return `volume ${name} cannot move: its machine is ${status}`
   if (operation?.kind !== 'move' || !operation.isAutomatic) return undefined
   const { error, from, to } = operation

@@ -94,7 +94,7 @@ function volumeState(
   if (operation !== undefined && operation.phase !== 'failed' && operation.phase !== 'ready')
     return ['waiting', `${operation.kind}: ${operation.phase}`]
   if (isRebooting) return ['waiting', 'machine rebooting']
-  if (status === 'missing') return ['bad', status]
+  if (status === 'missing' || status === 'unwritable') return ['bad', status]
   if (status !== 'ready') return [status === 'off' ? 'off' : 'bad', `machine ${status}`]
   return copyStates[copies === undefined ? 'recent' : copyStateOf(copies)]
 }
