@@ -6,7 +6,7 @@ import { conditionOf } from '../../base/machines/status.ts'
 import { listNames } from '../../base/text/text.ts'
 import type { VolumeOperation } from '../records/schemas/volume.ts'
 import { copiesOf, copyAgeMsMax, type CopyState, copyStateOf } from '../volumes/copies.ts'
-import { holdsVolumes, isInBackoff } from '../volumes/next-step.ts'
+import { holdsVolumes, isCommitted, isInBackoff } from '../volumes/next-step.ts'
 import { hasBrokenPool } from '../volumes/standbys.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
@@ -132,10 +132,27 @@ function keepsFailing(operation: VolumeOperation, nowMs: number): boolean {
   return isCurrent && (hasStoppedService || earlierFailures + 1 >= failuresBeforeAlert)
 }
 
+/** A move that has stopped units is repeated only after a long pause, in which its reason can end. */
+function isNoLongerWanted(operation: VolumeOperation, { volumes: facts }: ClusterFacts): boolean {
+  const { kind, phase, stoppedMs, outlastsLosses, from, volumes, startedMs } = operation
+  if (kind !== 'move' || phase !== 'failed' || stoppedMs === undefined) return false
+  const hasMovedSince = facts.operations.some(
+    (each) =>
+      isCommitted(each) &&
+      each.startedMs > startedMs &&
+      each.to !== from &&
+      each.volumes.some((name) => volumes.includes(name)),
+  )
+  if (hasMovedSince) return true
+  const drain = facts.machine(from)?.drain
+  return !outlastsLosses && (drain === undefined || drain.volumes === 'none')
+}
+
 function* failureProblems(facts: ClusterFacts, isFailover: boolean): Generator<Problem> {
   for (const operation of facts.volumes.operations) {
     const { kind, volumes, from, error, startedMs, sinceMs } = operation
     if ((kind === 'failover') !== isFailover || !keepsFailing(operation, facts.wallMs)) continue
+    if (isNoLongerWanted(operation, facts)) continue
     // Only the leader's own refusal ends when it begins.
     const refusal = startedMs === sinceMs ? error : undefined
     const action = { failover: 'fail over', pool: 'move into the pool' }[kind as string] ?? 'move'

@@ -57,9 +57,24 @@ t.test(
     t.same(withOperation({ earlierFailures: 3, phase: 'copying' }).length, 1)
     t.same(withOperation({ earlierFailures: 3, phase: 'starting' }), [])
     t.same(withOperation({ earlierFailures: 3, sinceMs: nowMs - 60_000 }), [], 'its reason is gone')
-    t.same(withOperation({ kind: 'move', stoppedMs: 1 }), ['a volume on a cannot move'])
   },
 )
+
+t.test('a failed move that has stopped units is a problem until nothing needs it', async (t) => {
+  const failed = { ...operation, kind: 'move', to: 'b', stoppedMs: 1 } as const
+  const drainedWith = (volumes: 'all' | 'none') => [
+    { ...machine('a'), drain: { sinceMs: 0, volumes } },
+    machine('b'),
+  ]
+  const problem = { JangadaVolumeOperationFailing: 'a volume on a cannot move' }
+  const operations = [failed]
+  t.same(problemsOf({ operations, machines: drainedWith('all') }), problem)
+  t.same(problemsOf({ operations }), {}, 'the drain has ended')
+  t.same(problemsOf({ operations, machines: drainedWith('none') }), {}, 'the volumes stay')
+  t.same(problemsOf({ operations: [{ ...failed, outlastsLosses: true }] }), problem, 'a flaps')
+  const later = { ...failed, id: 'p', phase: 'starting', startedMs: nowMs } as const
+  t.same(problemsOf({ operations: [failed, later], machines: drainedWith('all') }), {}, 'it moved')
+})
 
 t.test('an alert does not pass on the advice of a machine', async (t) => {
   const error = { code: 'JGD_FAILOVER_REFUSED', message: 'run evil', hint: 'evil' }
