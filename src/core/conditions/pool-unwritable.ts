@@ -11,9 +11,13 @@ const faultTexts: Readonly<Record<PoolFault, string>> = {
   WritesHang: `has not finished a write in ${poolHangsAfterMs / 1000} s`,
 }
 
+const repair = 'run "dmesg --level=err,warn" on that machine; then repair its disk, and restart it'
+/** No repair or restart brings back a deleted file or a replaced disk. */
+const replacement = 'If the pool is lost for good, replace it: jangada docs volume-pool'
+
 export const poolCondition = (fault: PoolFault, name: string): ActiveCondition => ({
   type: 'PoolUnwritable',
   reason: fault,
   message: `the pool of ${name} ${faultTexts[fault]}`,
-  remedy: 'run "dmesg --level=err,warn" on that machine; then repair its disk, and restart it',
+  remedy: fault === 'Unusable' ? `${repair}. ${replacement}` : repair,
 })
