@@ -84,8 +84,11 @@ export function describeLoss({ copyMs, lossMs, lastRound }: VolumeLoss): string 
     : writes
 }
 
-/** Why a pool cannot be written. Only `MountedReadOnly` proves that running containers cannot write to it either. */
-export type PoolFault = 'MountedReadOnly' | 'Unusable' | 'WritesHang'
+/**
+ * Why a pool cannot keep writes. Only `MountedReadOnly` proves that running containers cannot write to it either. With
+ * `FileDeleted`, it works until it is unmounted.
+ */
+export type PoolFault = 'MountedReadOnly' | 'Unusable' | 'WritesHang' | 'FileDeleted'
 
 /**
  * Why data was set aside. `operation`: by a move, an import or a restore. `takeover`: the volume has gone on without the

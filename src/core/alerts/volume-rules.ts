@@ -7,7 +7,7 @@ import { listNames } from '../../base/text/text.ts'
 import type { VolumeOperation } from '../records/schemas/volume.ts'
 import { copiesOf, copyAgeMsMax, type CopyState, copyStateOf } from '../volumes/copies.ts'
 import { holdsVolumes, isCommitted, isInBackoff } from '../volumes/next-step.ts'
-import { hasBrokenPool } from '../volumes/standbys.ts'
+import { hasBrokenPool, hasDeletedPool } from '../volumes/standbys.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
 const command = 'jangada volumes --full'
@@ -107,12 +107,16 @@ export const poolUnwritable: AlertRule = {
         owned.length === 0
           ? ''
           : `. To continue with a copy${first}: jangada volume failover ${owned[0]}`
+      const isDeleted = hasDeletedPool(machine)
+      const next = isDeleted
+        ? `do not restart ${machine.name}, and save its volumes: jangada machine drain ${machine.name}`
+        : `check the disk with "dmesg" on ${machine.name}${failover}`
       yield {
         subject: machine.id,
         machine,
         isOutdated: machine.status !== 'ready',
-        summary: `the pool of ${machine.name} cannot be written`,
-        description: `The pool holds ${content}. Next: check the disk with "dmesg" on ${machine.name}${failover}`,
+        summary: `the pool of ${machine.name} ${isDeleted ? 'was deleted' : 'cannot be written'}`,
+        description: `The pool holds ${content}. Next: ${next}`,
       }
     }
   },

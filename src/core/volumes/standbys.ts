@@ -19,10 +19,15 @@ export const replaceStandbyAfterMs = 120_000
 export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
   machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
 
+/** Such a pool still serves its volumes, so they can move without a loss. */
+export const hasDeletedPool = (machine: MachineRecord | undefined): boolean =>
+  conditionOf(machine, 'PoolUnwritable')?.reason === ('FileDeleted' satisfies PoolFault)
+
 /** A pool that hangs does not count: it may only be slow, and a failover loses writes. */
 export function hasBrokenPool(machine: MachineRecord | undefined): boolean {
   const condition = conditionOf(machine, 'PoolUnwritable')
-  return condition !== undefined && condition.reason !== ('WritesHang' satisfies PoolFault)
+  if (condition === undefined || hasDeletedPool(machine)) return false
+  return condition.reason !== ('WritesHang' satisfies PoolFault)
 }
 
 /** Whether the machine's pool can take new data. One that hangs cannot. */

@@ -3,7 +3,7 @@
  * mount point of the file `pool.img`, a subvolume of the engine's own file system, or a link to a subvolume elsewhere.
  */
 import { existsSync, readFileSync, statfsSync, type StatsFs } from 'node:fs'
-import { open, stat, statfs, symlink } from 'node:fs/promises'
+import { open, realpath, stat, statfs, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -12,6 +12,7 @@ import { Area, exists, makeDirectory, syncFile } from './area.ts'
 import { reserveOf, type Usage } from './reserve.ts'
 import { requireProgram, runScript } from './scripts.ts'
 import { ifMissing } from '../files/missing.ts'
+import { firstLine, readKernelFile } from '../host/kernel-files.ts'
 import { detectFileSystemFailure } from '../host/limits.ts'
 
 const mebibyte = 2 ** 20
@@ -116,12 +117,24 @@ export class Pool extends Area {
     if (code !== undefined) return code === 'EROFS' ? 'MountedReadOnly' : 'Unusable'
     if (await isBtrfs(this.path)) {
       await this.#awaitDisk()
-      return undefined
+      return (await this.#isFileDeleted()) ? 'FileDeleted' : undefined
     }
     return this.open().then(
       () => undefined,
       () => 'Unusable',
     )
+  }
+
+  /** The loop device keeps a deleted file until the pool is unmounted. */
+  async #isFileDeleted(): Promise<boolean> {
+    if (await exists(this.#file)) return false
+    const mountPoint = (await realpath(this.path)).replaceAll(' ', '\\040')
+    const mounts = (await readKernelFile('/proc/self/mountinfo')).split('\n')
+    const mount = mounts.findLast((line) => line.split(' ')[4] === mountPoint)
+    const device = / - btrfs \/dev\/(loop\d+) /.exec(mount ?? '')?.[1]
+    if (device === undefined) return false
+    const backingFile = await firstLine(`/sys/block/${device}/loop/backing_file`)
+    return backingFile?.endsWith(' (deleted)') === true
   }
 
   /** The test write reaches only the cache. If the sync meets a disk error, the next test write fails. */

@@ -7,7 +7,7 @@ import { Pool } from '../../../src/platform/volumes/pool.ts'
 import { runScript } from '../../../src/platform/volumes/scripts.ts'
 import { SystemVolumeStore } from '../../../src/platform/volumes/volume-store.ts'
 
-t.test('a pool that is read-only or cannot be mounted has a fault', async (t) => {
+t.test('a pool that is deleted, read-only or cannot be mounted has a fault', async (t) => {
   const home = await realpath(t.testdir())
   const sh = (text: string) => runScript({ what: text, text: `cd "$1"; ${text}`, args: [home] })
   const connection = new DockerConnection({ socketPath: '/nonexistent' })
@@ -18,9 +18,11 @@ t.test('a pool that is read-only or cannot be mounted has a fault', async (t) =>
     t.equal(await store.findPoolFault(), undefined, 'there is no pool')
     await store.reserve(true, 0)
     t.equal(await store.findPoolFault(), undefined)
+    await sh('rm jangada/pool.img')
+    t.equal(await store.findPoolFault(), 'FileDeleted')
     await sh('mount -o remount,ro jangada/pool')
     t.equal(await store.findPoolFault(), 'MountedReadOnly')
-    await sh('cd jangada; umount pool; rm pool.img; truncate -s 300M pool.img')
+    await sh('cd jangada; umount pool; truncate -s 300M pool.img')
     t.equal(await store.findPoolFault(), 'Unusable')
   } finally {
     await sh('cd /; umount --recursive --lazy "$1"')

@@ -31,7 +31,7 @@ import { listNames } from '../../../base/text/text.ts'
 import type { VolumeOperation } from '../../../core/records/schemas/volume.ts'
 import { copiesOf } from '../../../core/volumes/copies.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
-import { takesData } from '../../../core/volumes/standbys.ts'
+import { hasDeletedPool, takesData } from '../../../core/volumes/standbys.ts'
 import { readVolumeRecords, VolumeModel, type VolumeRecords } from '../../volumes/operations.ts'
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { operationRow } from './operations.ts'
@@ -164,7 +164,7 @@ function volumeStatusOf(
   const status = machine ? statusOf(machine) : 'left'
   if (status !== 'ready') return status
   if (state === 'missing') return state
-  return isPooled && !takesData(machine) ? 'unwritable' : status
+  return isPooled && !takesData(machine) && !hasDeletedPool(machine) ? 'unwritable' : status
 }
 
 /** Throws JGD_CONFLICT. An operation whose machine is lost may never end, so it is no obstacle. */
