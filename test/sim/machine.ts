@@ -183,6 +183,8 @@ export class SimulatedMachine {
   readonly paths = new Map<string, 'durable' | 'missing'>()
   /** The file system of the state directory; undefined when it cannot be measured. */
   stateDiskSpace: DiskSpace | undefined
+  /** Only what the checks of conditions see, and only with `stateDiskSpace`. */
+  isStateDiskReadOnly = false
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
@@ -339,8 +341,11 @@ export class SimulatedMachine {
         mountPoints: async () => this.mountPoints,
         pathState: async (path) => this.paths.get(path),
         devices: async () => undefined,
-        detectFileSystemFailure: async () =>
-          this.engine.imageStore.isReadOnly ? 'EROFS' : undefined,
+        detectFileSystemFailure: async (path) => {
+          const isState = path === this.stateDiskSpace?.path
+          const isReadOnly = isState ? this.isStateDiskReadOnly : this.engine.imageStore.isReadOnly
+          return isReadOnly ? 'EROFS' : undefined
+        },
         kernelResources: async () => this.kernelResources,
         hasEngineFirewallRules: async () => this.hasEngineRules,
       },

@@ -1,6 +1,6 @@
 /**
- * No unit is placed on a machine with the condition `ReadonlyFilesystem`: its container engine cannot write
- * to its disk, so the unit would not start.
+ * No unit is placed on a machine with the condition `ReadonlyFilesystem`: its container engine or its node
+ * cannot write to its disk, so the unit may not start.
  */
 import type { Constraint } from './constraint.ts'
 
@@ -9,10 +9,8 @@ export const readonlyFilesystem: Constraint<{ readonly kind: 'readonlyFilesystem
   titles: { readonlyFilesystem: 'read-only disk' },
   findObstacle: (_, { machine }) =>
     machine.readonlyFilesystem === true ? { kind: 'readonlyFilesystem' } : undefined,
-  describe: () => 'the disk of the container engine is read-only',
+  describe: () => 'a disk of the machine is read-only',
   remedy: (_, { machine }) => `repair or replace the disk of ${machine}`,
   findViolation: (_, { machine }) =>
-    machine.readonlyFilesystem === true
-      ? 'the disk of the container engine is read-only'
-      : undefined,
+    machine.readonlyFilesystem === true ? 'a disk of the machine is read-only' : undefined,
 }

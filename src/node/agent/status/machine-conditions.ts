@@ -53,6 +53,7 @@ import {
 import { poolCondition, poolHangsAfterMs } from '../../../core/conditions/pool-unwritable.ts'
 import {
   diskTimeoutMs,
+  knownReadOnlyCondition,
   readOnlyFilesystemCondition,
   testWriteEveryMs,
 } from '../../../core/conditions/readonly-filesystem.ts'
@@ -129,7 +130,10 @@ export class MachineConditions {
   #unitLoads: readonly UnitLoad[] = []
   #kernelResources = initialKernelResourcesState([])
   #firewallRules = initialFirewallState([])
-  #readOnlyFilesystemCondition: ActiveCondition | undefined
+  readonly #readOnly: Record<DiskName, ActiveCondition | undefined> = {
+    engine: undefined,
+    state: undefined,
+  }
   #poolCondition: ActiveCondition | undefined
   /** Set while a check of the pool runs. `seenMs` is monotonic. */
   #poolCheck: { waitedMs: number; seenMs: number } | undefined
@@ -138,7 +142,7 @@ export class MachineConditions {
   /** The times of the next checks, on the monotonic clock. */
   #nextFirewallCheckMs = -Infinity
   #nextNameServersCheckMs = -Infinity
-  #nextTestWriteMs = -Infinity
+  readonly #nextTestWriteMs = { engine: -Infinity, state: -Infinity }
   /** Unfinished checks. A check of a hung disk may never return. */
   readonly #diskChecks = new Map<DiskName, { hasTimedOut: boolean; timer: Timer }>()
   /** True once the engine has answered, or has been silent for too long. */
@@ -185,7 +189,8 @@ export class MachineConditions {
     this.#overload = initialOverloadState(known)
     this.#kernelResources = initialKernelResourcesState(known)
     this.#firewallRules = initialFirewallState(known)
-    this.#readOnlyFilesystemCondition ??= findCondition(known, 'ReadonlyFilesystem')
+    this.#readOnly.engine ??= knownReadOnlyCondition('engine', known)
+    this.#readOnly.state ??= knownReadOnlyCondition('state', known)
     this.#poolCondition ??= findCondition(known, 'PoolUnwritable')
     this.#mountsCondition ??= findCondition(known, 'MountMissing')
     this.#nameServersCondition ??= findCondition(known, 'NameServersOutdated')
@@ -226,7 +231,7 @@ export class MachineConditions {
    * firewall rules, to find out whether the machine is the cause.
    */
   onContainerStartFailed(): void {
-    this.#nextTestWriteMs = -Infinity
+    this.#nextTestWriteMs.engine = -Infinity
     this.#nextFirewallCheckMs = -Infinity
   }
 
@@ -282,7 +287,7 @@ export class MachineConditions {
 
   /** A condition that cannot be measured keeps its previous state. */
   async #checkHost(nowMs: number): Promise<void> {
-    const { host, name, missingMounts } = this.#options
+    const { host, name, missingMounts, enginePath } = this.#options
     const checks = [
       async () => {
         const memory = await host.memory()
@@ -296,7 +301,8 @@ export class MachineConditions {
       () => this.#checkOverload(nowMs),
     ]
     void this.#checkDisk('engine', async () => {
-      await this.#checkWritable(nowMs)
+      const path = enginePath()
+      if (path !== undefined) await this.#checkWritable('engine', path, nowMs)
       // Each container's resolv.conf is on this disk.
       await this.#checkNameServers(nowMs)
     })
@@ -307,7 +313,11 @@ export class MachineConditions {
       if (space === undefined) {
         this.#diskPressure.state = initialDiskState('state', [])
         this.#diskFillingUp.state = initialFillingState([])
-      } else this.#updateDisk('state', space)
+        this.#readOnly.state = undefined
+        return
+      }
+      this.#updateDisk('state', space)
+      await this.#checkWritable('state', space.path, nowMs)
     })
     void this.#checkPool(nowMs)
     for (const check of checks) await this.#safely(check)
@@ -319,10 +329,16 @@ export class MachineConditions {
    */
   async #checkDisk(disk: DiskName, runCheck: () => Promise<void>): Promise<void> {
     if (this.#diskChecks.has(disk)) return
-    const { clock } = this.#options
+    const { clock, enginePath } = this.#options
     const onTimeout = (): void => {
       check.hasTimedOut = true
-      if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
+      // The check of the state disk also looks at other mounts, which may be the ones that hang.
+      if (disk === 'engine')
+        this.#setWhyNotWritable(
+          disk,
+          enginePath() ?? '',
+          `no response in ${diskTimeoutMs / 1000} s`,
+        )
       this.#updateIfKnown()
     }
     // Split the timeout into two timers. After a machine freeze, a single timer would be overdue and would fire before
@@ -369,15 +385,13 @@ export class MachineConditions {
     return frequentElectionsCondition(this.#active, facts, clock.monotonicMs(), name)
   }
 
-  async #checkWritable(nowMs: number): Promise<void> {
-    const { host, enginePath } = this.#options
-    const path = enginePath()
-    if (path === undefined) return
+  async #checkWritable(disk: DiskName, path: string, nowMs: number): Promise<void> {
+    const { host } = this.#options
     // After a failed test write, only another test write can show that the disk works again.
     const shouldTestWrite =
-      this.#readOnlyFilesystemCondition !== undefined || nowMs >= this.#nextTestWriteMs
-    if (shouldTestWrite) this.#nextTestWriteMs = nowMs + testWriteEveryMs
-    this.#setWhyNotWritable(await host.detectFileSystemFailure(path, shouldTestWrite))
+      this.#readOnly[disk] !== undefined || nowMs >= this.#nextTestWriteMs[disk]
+    if (shouldTestWrite) this.#nextTestWriteMs[disk] = nowMs + testWriteEveryMs
+    this.#setWhyNotWritable(disk, path, await host.detectFileSystemFailure(path, shouldTestWrite))
   }
 
   /** Nothing waits for this check, because it may have to mount the pool. Never rejects. */
@@ -403,13 +417,12 @@ export class MachineConditions {
     this.#poolCheck = undefined
   }
 
-  #setWhyNotWritable(reason: string | undefined): void {
-    const { name, enginePath } = this.#options
-    const fault = reason === undefined ? undefined : { path: enginePath() ?? '', reason }
-    this.#readOnlyFilesystemCondition = readOnlyFilesystemCondition(
-      this.#readOnlyFilesystemCondition,
+  #setWhyNotWritable(disk: DiskName, path: string, reason: string | undefined): void {
+    const fault = reason === undefined ? undefined : { disk, path, reason }
+    this.#readOnly[disk] = readOnlyFilesystemCondition(
+      this.#readOnly[disk],
       fault,
-      name,
+      this.#options.name,
     )
   }
 
@@ -464,7 +477,7 @@ export class MachineConditions {
         : findCondition(this.#active, 'EngineUnsupported'),
       // The probes and their advice are for Docker. Podman misses their time limit when it is merely busy.
       unsupported === 'Podman' ? undefined : this.#engine.condition,
-      this.#readOnlyFilesystemCondition,
+      this.#readOnly.engine ?? this.#readOnly.state,
       this.#poolCondition,
       this.#mountsCondition,
       // The early warning `DiskFillingUp` is redundant once a disk is under pressure.

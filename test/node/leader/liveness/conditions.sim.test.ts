@@ -214,13 +214,28 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
     t.notSame(machinesRunning(cluster, name), [machine!.name])
   const { machines } = await explainPlacement(cluster, 'late-1.service')
   const row = machines.find(({ name }) => name === machine!.name)
-  t.match(row?.reason, /disk of the container engine is read-only/)
+  t.match(row?.reason, /read-only/)
   t.same(machinesRunning(cluster, 'here.service'), [machine!.name], 'its own unit keeps running')
   machine!.engine.imageStore.isReadOnly = false
   t.ok(await waitForConditions(cluster, machine!, []))
   await startUnit(cluster, 'back.service', plainUnit)
   await waitUntilUnitsRunExactlyOnce(cluster, 'back.service')
   t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
+})
+
+t.test('a read-only state directory is a condition, also across a restart', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const machine = cluster.machines[1]!
+  const space = { totalBytes: 1e9, freeBytes: 1e9, totalInodes: 0, freeInodes: 0 }
+  machine.stateDiskSpace = { path: '/var/lib/jangada', ...space }
+  machine.isStateDiskReadOnly = true
+  t.ok(await waitForConditions(cluster, machine, ['ReadonlyFilesystem=true']))
+  machine.crash()
+  machine.start()
+  await cluster.runFor(15_000)
+  t.match(await eventMessages(cluster, 'machine.condition'), { 0: '/var/lib/jangada', length: 1 })
+  machine.isStateDiskReadOnly = false
+  t.ok(await waitForConditions(cluster, machine, []))
 })
 
 t.test('machines without firewall rules or conntrack space rank last', async (t) => {
