@@ -35,7 +35,9 @@ await t.test('a backup rots on its target', async (t) => {
   for (let round = 0; round < 20 && (await backups.alertsOf(cluster)).length === 0; round += 1)
     await cluster.runFor(5000)
   t.same(await backups.alertsOf(cluster), ['JangadaBackupFailed'])
-  t.match((await jangada(cluster, 'status')).out, 'has failed; see jangada backup ls')
+  const { out } = await jangada(cluster, 'status')
+  t.match(out, 'has failed; see jangada backup ls')
+  t.notMatch(out, /^backup .* verified .* ago$/m, 'the earlier success no longer counts')
   await backups.addTarget(cluster, yearly)
   await f.backUp(cluster)
   t.match(

@@ -131,8 +131,11 @@ function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report
   return `${sizeText(usedBytes)} of ${sizeText(userQuotaBytes)}${full}`
 }
 
-function backupText({ startedMs, verifiedMs }: Report['backups'][number], nowMs: number): string {
+function backupText(backup: Report['backups'][number], nowMs: number): string {
+  const { startedMs, verifiedMs, hasFailed } = backup
   if (startedMs === null) return 'none yet'
+  // An earlier verification says nothing about a target that has failed since.
+  if (hasFailed) return `${agoText(startedMs, nowMs)}, but the target has a failure`
   const verified = verifiedMs === null ? 'never verified' : `verified ${agoText(verifiedMs, nowMs)}`
   return `${agoText(startedMs, nowMs)}, ${verified}`
 }
