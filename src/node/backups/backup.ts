@@ -40,7 +40,6 @@ import { endsAttempt, forEachBundle, requireNoErrors, type Work } from './work.t
 /** After a node has restarted, the second export may begin before the machine counts as lost, and fail too. */
 const exportAttemptsMax = 3
 
-/** A cluster with several targets refuses the command without one. */
 const backUpAgainHint = ({ url }: Work['task']): string => `run "jangada backup run ${url}"`
 
 /** If a volume or a blob cannot be read, it stores all others as a partial backup, and then rejects. */

@@ -309,3 +309,15 @@ void t.test('with two targets, the advised commands name theirs', async (t) => {
   f.snapshotsIn(cluster).pop()
   t.equal(await follow(await jangada(cluster, `backup verify ${f.url}`)), 0)
 })
+
+void t.test('without a target, a backup goes to each one, also if another fails', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const broken = { ...f.source, url: 's3://a-broken-one' }
+  await f.addTarget(cluster, {}, broken)
+  await f.addTarget(cluster)
+  t.match(await jangada(cluster, 'backup run'), { code: 0 })
+  t.match(await jangada(cluster, 'backup verify'), { code: 0 })
+  cluster.repositories.all.delete(broken.url)
+  t.match(await jangada(cluster, 'backup run'), { code: 1, err: broken.url })
+  t.equal(f.backupsIn(cluster).length, 2)
+})

@@ -1,7 +1,7 @@
 /** `jangada backup`. The cluster does the work; the commands only begin it and show its progress. */
 import type { InferredOptionTypes } from 'yargs'
 import { omissionLines } from '../../../base/backups/omissions.ts'
-import { describeError, JangadaError } from '../../../base/errors.ts'
+import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { cronWarnings, utcText } from '../../../base/units/schedules.ts'
 import type {
@@ -25,6 +25,7 @@ import {
   yesOption,
 } from '../options.ts'
 import { printJson, printResult, printTable } from '../output.ts'
+import { printError } from '../report-error.ts'
 import { ownerOption } from '../volumes/changes.ts'
 import { copyBytesPerMs } from '../volumes/operation.ts'
 
@@ -33,6 +34,7 @@ const restartMs = 3000
 
 const targetHelp = 'DIRECTORY, s3://BUCKET[/PATH] or sftp://USER@HOST[:PORT]/DIRECTORY'
 const anyTarget = { type: 'string', describe: `${targetHelp}; by default the only target` } as const
+const eachTarget = { ...anyTarget, describe: `${targetHelp}; by default each target` } as const
 const backupOption = text('Id of the backup (default: the newest one that has what is asked for)')
 
 const sourceOptions = {
@@ -52,6 +54,9 @@ type SourceArguments = GlobalArguments &
 const urlOf = ({ environment }: GlobalArguments, target: string): string =>
   /^\w+:/.test(target) ? target.replace(/\/+$/, '') : environment.absolutePath(target)
 
+const hasSourceOptions = (args: SourceArguments): boolean =>
+  Object.keys(sourceOptions).some((name) => name in args)
+
 /** Asks for the secrets, unless the cluster has them and no option changes the way to the repository. */
 async function sourceOf(args: SourceArguments, isNew = false): Promise<BackupSource> {
   const { environment, target, machine } = args
@@ -60,8 +65,7 @@ async function sourceOf(args: SourceArguments, isNew = false): Promise<BackupSou
   const url = target === undefined ? only : urlOf(args, target)
   if (url === undefined)
     throw usageError(`name a target: the cluster has ${targets.length}`, 'jangada backup ls')
-  const hasOptions = Object.keys(sourceOptions).some((name) => name in args)
-  if (!hasOptions && targets.some((each) => each.url === url)) {
+  if (!hasSourceOptions(args) && targets.some((each) => each.url === url)) {
     if (isNew) environment.stderr('the target exists, and keeps its old passphrase and keys\n')
     return { url }
   }
@@ -126,6 +130,26 @@ function report(args: GlobalArguments, task: BackupTaskRow): void {
 
 const runTask = async (args: GlobalArguments, source: BackupSource, request: Request) =>
   report(args, await awaitTask(args, source, request))
+
+/** Unless the arguments are about one repository, works on each target in turn. One that fails does not stop the others. */
+async function runOnTargets(
+  args: SourceArguments,
+  request: Request,
+  sourceOfOne: () => Promise<BackupSource>,
+): Promise<void> {
+  const { environment, json, target } = args
+  const isForOne = json || target !== undefined || 'backup' in request || hasSourceOptions(args)
+  const targets = isForOne ? [] : (await openNode(args).getBackupStatus()).targets
+  if (targets.length <= 1) return runTask(args, await sourceOfOne(), request)
+  for (const { url } of targets) {
+    environment.stderr(`${url}:\n`)
+    await runTask(args, { url }, request).catch((error: unknown) => {
+      if (!isJangadaError(error) || environment.signal.aborted) throw error
+      printError(error, false, environment)
+      args.setExitCode(1)
+    })
+  }
+}
 
 /** Says which backup a restore takes, and asks if there is a doubt. Resolves with its id. */
 async function agreeOnBackup(args: GlobalArguments, source: BackupSource, request: Request) {
@@ -302,11 +326,11 @@ const ls = defineCommand({
 const run = defineCommand({
   command: 'run [target]',
   describe: 'Make a backup now',
-  builder: (yargs) => yargs.positional('target', anyTarget).example('$0 backup run', ''),
-  handler: async (args) => {
-    const source = args.target ? { url: urlOf(args, args.target) } : await sourceOf(args)
-    await runTask(args, source, { kind: 'backup' })
-  },
+  builder: (yargs) => yargs.positional('target', eachTarget).example('$0 backup run', ''),
+  handler: (args) =>
+    runOnTargets(args, { kind: 'backup' }, async () =>
+      args.target ? { url: urlOf(args, args.target) } : sourceOf(args),
+    ),
 })
 
 const verify = defineCommand({
@@ -314,12 +338,12 @@ const verify = defineCommand({
   describe: 'Check a repository, and read all data of one backup',
   builder: (yargs) =>
     yargs
-      .positional('target', anyTarget)
+      .positional('target', eachTarget)
       .options({ backup: backupOption, ...sourceOptions })
       .example('$0 backup verify', '')
       .epilogue(secretsHelp),
-  handler: async ({ backup, ...args }) =>
-    runTask(args, await sourceOf(args), { kind: 'verify', ...(backup && { backup }) }),
+  handler: ({ backup, ...args }) =>
+    runOnTargets(args, { kind: 'verify', ...(backup && { backup }) }, () => sourceOf(args)),
 })
 
 const restore = defineCommand({
