@@ -158,6 +158,13 @@ t.test('the time in which the pool was read-only is no loss', async (t) => {
   t.equal(lossMs(withCondition('PoolUnwritable', 140_000, 'Unusable')), 150_000)
 })
 
+t.test('a pool whose file was deleted causes no failover, which would lose writes', async (t) => {
+  const kindWith = (reason: string) =>
+    automaticKind({ machines: { [a]: withCondition('PoolUnwritable', 140_000, reason) } })
+  t.equal(kindWith('Unusable'), 'failover')
+  t.equal(kindWith('FileDeleted'), undefined)
+})
+
 t.test('volumes leave an owner whose losses add up, but only for a steady standby', async (t) => {
   const machines = { [a]: flapping(40_000) }
   t.equal(automaticKind({ machines }), 'move')
