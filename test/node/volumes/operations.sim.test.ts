@@ -421,6 +421,11 @@ t.test('a volume and its copy are not ready while their pools cannot be written'
   await setReadOnly(true)
   const [row] = await read()
   t.equal(row?.status, 'unwritable')
+  const { stores } = await request<VolumesResponse>(cluster, 'GET', '/v1/volumes')
+  t.notOk(
+    stores.some(({ pool }) => pool),
+    'their free space is of no use',
+  )
   t.equal(row?.copies?.standbys.find(({ machine }) => machine === standby?.id)?.isReady, false)
   await t.rejects(request(cluster, 'DELETE', '/v1/volumes/data?force=true'), /JGD_CONFLICT/)
   await request(cluster, 'DELETE', '/v1/units/db.service')

@@ -31,7 +31,7 @@ import { listNames } from '../../../base/text/text.ts'
 import type { VolumeOperation } from '../../../core/records/schemas/volume.ts'
 import { copiesOf } from '../../../core/volumes/copies.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
-import { hasDeletedPool, takesData } from '../../../core/volumes/standbys.ts'
+import { hasBrokenPool, hasDeletedPool, takesData } from '../../../core/volumes/standbys.ts'
 import { readVolumeRecords, VolumeModel, type VolumeRecords } from '../../volumes/operations.ts'
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { operationRow } from './operations.ts'
@@ -110,7 +110,10 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
   })
   const stores = (permissions.limits === undefined ? records.reports : []).map(({ value }) => {
     const machineName = machine(value.machine)?.name ?? value.machine
-    return withKnownFields(volumeStoreRowSchema, { ...value, machineName })
+    // A machine that cannot read its pool keeps its last report.
+    const { pool: _pool, ...withoutPool } = value
+    const report = hasBrokenPool(machine(value.machine)) ? withoutPool : value
+    return withKnownFields(volumeStoreRowSchema, { ...report, machineName })
   })
   return { rows, stores }
 }
