@@ -57,5 +57,7 @@ export function whyVolumeStays({ name, status, operation }: VolumeRow): string |
   if (error === undefined) return undefined
   // The leader has found no destination, and its refusal is a whole sentence.
   if (error.code === 'JGD_VOLUME_TIED' && from === to) return error.message
-  return `volume ${name} cannot move: ${error.message}`
+  if (operation.stoppedMs === undefined) return `volume ${name} cannot move: ${error.message}`
+  // The cause may be gone, because the leader waits long before it stops the units again.
+  return `the last move of volume ${name} has failed: ${error.message}. The next one begins within ten minutes, or with: jangada volume move ${name}`
 }
