@@ -69,7 +69,7 @@ export const unitNotPlaced: AlertRule = {
     const isOutdated = isCapacityBooting(facts)
     for (const { unit, reason, boundTo: causedBy } of facts.unplacedUnits) {
       const summary = `${unit} is not placed`
-      const description = `${unit} should run, but ${reason}. Next: jangada why ${unit}`
+      const description = `${unit} needs a machine, but ${reason}. Next: jangada why ${unit}`
       yield { subject: unit, unit, summary, description, causedBy, isOutdated }
     }
   },
