@@ -13,6 +13,7 @@ import { losesData } from './next-step.ts'
 import {
   copyOn,
   hasBrokenPool,
+  hasDeletedPool,
   lacksRoom,
   lastRoundOf,
   lossOf,
@@ -277,8 +278,9 @@ function needingPool(
   const copied = request.kind === 'move' && request.to === undefined ? situation.sets : []
   return candidates.map((each) => {
     const { machine } = each
-    if (!takesData(situation.machine(machine)))
-      return { machine, refusal: 'the pool cannot be written' }
+    const record = situation.machine(machine)
+    const isUsable = takesData(record) || (request.kind === 'failover' && hasDeletedPool(record))
+    if (!isUsable) return { machine, refusal: 'the pool cannot be written' }
     const isFull = copied.some(({ id }) => lacksRoom(situation, machine, id))
     return isFull ? { machine, refusal: 'the pool has no room for the copy' } : each
   })
@@ -292,6 +294,12 @@ function rebootedFirst(holders: Candidate[], { records, machine }: Situation): C
   if (machine(records[0]?.machine ?? '')?.drain?.byUpgrade !== true) return holders
   const backMs = (each: Candidate): number => machine(each.machine)?.statusSinceMs ?? 0
   return holders.toSorted((a, b) => backMs(b) - backMs(a))
+}
+
+/** A copy in such a pool is better than none, but the volumes must move on before the next boot. */
+function deletedPoolsLast(holders: Candidate[], { machine }: Situation): Candidate[] {
+  const rankOf = (each: Candidate): number => Number(hasDeletedPool(machine(each.machine)))
+  return holders.toSorted((a, b) => rankOf(a) - rankOf(b))
 }
 
 function chooseTarget(
@@ -315,7 +323,7 @@ function chooseTarget(
   )
   const ranked =
     request.kind === 'failover'
-      ? holders
+      ? deletedPoolsLast(holders, situation)
       : [...joining, ...rebootedFirst(steady, situation), ...candidates]
   const options = ranked.filter(
     ({ machine }) => machine !== owner && machine === (named ?? machine),

@@ -165,6 +165,13 @@ t.test('a pool whose file was deleted causes no failover, which would lose write
   t.equal(kindWith('FileDeleted'), undefined)
 })
 
+t.test('the last copy can take over, although the file of its pool was deleted', async (t) => {
+  const machines = { [a]: lost(5000), [b]: withCondition('PoolUnwritable', 0, 'FileDeleted') }
+  t.equal(begin(failover, { machines }).to, b)
+  const copies = { sets: [set({ standbys: [b, c] })], reports: { [b]: copy(1), [c]: copy(2) } }
+  t.equal(begin(failover, { machines, ...copies }).to, c, 'but only if there is no other')
+})
+
 t.test('volumes leave an owner whose losses add up, but only for a steady standby', async (t) => {
   const machines = { [a]: flapping(40_000) }
   t.equal(automaticKind({ machines }), 'move')
