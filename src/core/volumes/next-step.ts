@@ -190,7 +190,7 @@ function backoffMsOf({ kind, stoppedMs, earlierFailures = 0 }: VolumeOperation):
   return 5000
 }
 
-/** Why the volume does not get into the pool. A first failure that has stopped nothing is not worth a user's attention. */
+/** Why the volume does not get into the pool. A first failure is left to the next attempt if it has stopped nothing, or was a mere interruption. */
 export function poolFailureOf(
   volume: string,
   operations: readonly VolumeOperation[],
@@ -200,6 +200,7 @@ export function poolFailureOf(
   )
   // The volume only waits until other operations have ended.
   if (failed === undefined || failed.error?.code === 'JGD_TOO_MANY') return undefined
-  const isRepeated = (failed.earlierFailures ?? 0) > 0
-  return isRepeated || failed.stoppedMs !== undefined ? failed.error : undefined
+  const { error, earlierFailures = 0, isCancelled, stoppedMs } = failed
+  if (earlierFailures > 0 || isCancelled) return error
+  return stoppedMs === undefined || error?.code === 'JGD_VOLUME_INTERRUPTED' ? undefined : error
 }

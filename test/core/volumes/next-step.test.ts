@@ -6,6 +6,7 @@ import {
   isInBackoff,
   nextStep,
   type OperationFacts,
+  poolFailureOf,
   provenAfterMs,
   unreadMsMax,
 } from '../../../src/core/volumes/next-step.ts'
@@ -111,4 +112,16 @@ t.test('only a move waits for the hooks of dependents, and not forever', async (
   t.ok(awaitsDependents(operation({ kind: 'move' }), nowMs))
   t.notOk(awaitsDependents(operation({ kind: 'move' }), nowMs + 600_000))
   t.notOk(awaitsDependents(operation({ kind: 'failover' }), nowMs))
+})
+
+t.test('one interruption of the copy into the pool does not fail an update', async (t) => {
+  const failureOf = (code: string, changes: Partial<VolumeOperation> = {}) => {
+    const failed = { kind: 'pool', phase: 'failed', error: { code, message: '' } } as const
+    return poolFailureOf('data', [operation({ ...failed, stoppedMs: nowMs, ...changes })])?.code
+  }
+  const interrupted = 'JGD_VOLUME_INTERRUPTED'
+  t.equal(failureOf('JGD_VOLUME_INCOMPLETE'), 'JGD_VOLUME_INCOMPLETE')
+  t.equal(failureOf(interrupted), undefined)
+  t.equal(failureOf(interrupted, { earlierFailures: 1 }), interrupted)
+  t.equal(failureOf(interrupted, { isCancelled: true }), interrupted)
 })
