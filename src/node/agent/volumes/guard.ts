@@ -40,7 +40,7 @@ import { driverVolumesOf, localVolumesOf } from '../../../core/units/docker/volu
 import { isWithin, writableDataPathsOf } from '../../../core/units/data-paths.ts'
 import { tiedPathsOf } from '../../../core/units/sections/host-paths.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
-import type { Clock, Timer } from '../../../ports/clock.ts'
+import { type Clock, type Timer, waitAtMost } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Volumes } from '../../../ports/engine/volumes.ts'
 import type { Host } from '../../../ports/host/host.ts'
@@ -84,6 +84,8 @@ export class VolumeGuard {
   readonly #options: VolumeGuardOptions
   readonly #checkTask = new CoalescedTask(() => this.#checkAndRepeat())
   #timer: Timer | undefined
+  /** The periodic listing of the pool, while it runs. */
+  #listing: Promise<StoredData> | undefined
   /** The volumes whose labels were reported to differ from those in a unit file. */
   readonly #reportedLabels = new Set<string>()
   /** By unit: the host paths of its last start, until all of them exist and its record says so. */
@@ -168,9 +170,11 @@ export class VolumeGuard {
       }
       // After a boot, this mounts the pool.
       if (await this.#isInPool(name, () => volumeStore.list()).catch(refuse)) continue
-      // The record of a volume that was forgotten has no state. The next attempt finds no such volume.
-      if ((await this.#recordOf(name))?.state === undefined) await volumeAgent?.releaseLost(name)
-      throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
+      if ((await this.#recordOf(name))?.state !== undefined)
+        throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
+      // The volume was forgotten. The next attempt finds no such volume in the engine.
+      await volumeAgent?.releaseLost(name)
+      throw new StartNotAllowed(poolingMessage(name), 'volume-pool')
     }
   }
 
@@ -179,6 +183,15 @@ export class VolumeGuard {
     const isIn = ({ trees }: StoredData): boolean =>
       trees.some((tree) => tree.isPooled && tree.wasInstalled && tree.volumes.includes(name))
     return isIn(await list()) || isIn(await this.#options.volumeStore.list())
+  }
+
+  /** Rejects if the pool hangs, which must not keep other volumes from being held. */
+  async #listInTime(): Promise<StoredData> {
+    const { volumeStore, clock } = this.#options
+    this.#listing ??= volumeStore.list().finally(() => (this.#listing = undefined))
+    const stored = await waitAtMost(clock, checkEveryMs, this.#listing)
+    if (stored === undefined) throw new Error('the pool does not answer')
+    return stored
   }
 
   /** For a volume that the engine has. Undefined while the pool cannot be read, which `PoolUnwritable` reports. */
@@ -242,7 +255,7 @@ export class VolumeGuard {
     const wanted = new Map<string, string>(mounted)
     for (const name of records.keys()) wanted.set(name, '')
     const held = new Map((await engine.held(clusterId)).map(({ volume, unit }) => [volume, unit]))
-    const list = once(() => this.#options.volumeStore.list())
+    const list = once(() => this.#listInTime())
     for (const [volume, unit] of wanted) {
       const record = records.get(volume)
       if (isHostPathsVolume(volume) || record?.value.isLocked === true) continue
