@@ -23,7 +23,7 @@ export async function removeOldBackups(
 ): Promise<void> {
   // A new backup reuses the data that the repository has, so only the old ones may be intact.
   if (hasFoundDamage(target.verification)) {
-    const warning = `the last verification has found damage, which new backups may share, so old ones are not removed. Next: jangada backup verify ${target.url}`
+    const warning = `the last verification has found damage, which new backups may share, so old ones are not removed. Next: jangada backup verify ${target.url}; if the damage stays, add a target with a new repository`
     return work.update({ warnings: [warning] })
   }
   await work.update({ step: 'removing old backups' })
