@@ -77,7 +77,14 @@ async function followAdvice(site: Site, tried: Set<string>): Promise<void> {
   const remedy = advice.match(remedies)?.find((each) => !tried.has(each))
   if (remedy === undefined) return
   tried.add(remedy)
-  await site.attempt('n1', remedy, remedy === 'jangada backup run' ? 'backup' : remedy)
+  const result = await site.attempt(
+    'n1',
+    remedy,
+    remedy === 'jangada backup run' ? 'backup' : remedy,
+  )
+  // After two failed deployments, a rollback names the revision that the operator must choose.
+  const choice = /^next: .*(jangada compose .*--to \d+)/m.exec(result.output)?.[1]
+  if (choice !== undefined) await site.attempt('n1', choice)
 }
 
 export interface RecoveryOptions {

@@ -51,7 +51,7 @@ export const rollback = defineCommand({
       })
       .epilogue(
         'The cluster keeps five revisions, with their files, secrets and built images. A rollback is a new revision, ' +
-          'so a second rollback undoes the first. The data in volumes does not change.',
+          'so a second rollback undoes the first, unless that would restore a failed one. The data in volumes does not change.',
       ),
   handler: async (args) => {
     const node = openNode(args)

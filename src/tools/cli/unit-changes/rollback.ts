@@ -27,7 +27,7 @@ export const rollback = defineCommand({
       ])
       .epilogue(
         'A rollback is an update with the settings of the earlier file. It is a new revision, so a second rollback ' +
-          'undoes the first. Stopped units stay stopped, and the data in volumes does not change. Without --to, ' +
+          'undoes the first, unless that would restore a failed one. Stopped units stay stopped, and the data in volumes does not change. Without --to, ' +
           'only the instances that have the current file change. "jangada service history" lists the revisions.',
       ),
   handler: async (args) => {
