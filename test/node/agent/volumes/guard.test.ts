@@ -3,6 +3,7 @@
  * starting with an empty volume.
  */
 import t from 'tap'
+import { poolingMessage } from '../../../../src/base/units/waits.ts'
 import { volumes } from '../../../../src/core/records/keyspace.ts'
 import { composeWeb } from '../../../core/compose/helpers.ts'
 import { AgentFixture, ownId } from '../fixture.ts'
@@ -10,9 +11,9 @@ import { AgentFixture, ownId } from '../fixture.ts'
 const unit = 'db.service'
 
 /** Records the volume, as the leader does for the first unit that uses it. */
-function recordVolume(fixture: AgentFixture): void {
-  const record = { v: 1, name: 'data', machine: ownId, driver: 'local', unit, sinceMs: 0 } as const
-  fixture.store.put(volumes.put(record, ownId, 'data'))
+function recordVolume(fixture: AgentFixture, name = 'data'): void {
+  const record = { v: 1, name, machine: ownId, driver: 'local', unit, sinceMs: 0 } as const
+  fixture.store.put(volumes.put(record, ownId, name))
 }
 
 function place(fixture: AgentFixture): void {
@@ -100,6 +101,37 @@ t.test('a unit waits for a volume that was removed, and starts when it is forgot
   // This replaces the record, as `jangada volume forget` and the leader do.
   recordVolume(fixture)
   await fixture.untilState(unit, 'active/running')
+})
+
+/** Makes the engine say that this volume is in the pool. */
+function putIntoPool({ engine }: AgentFixture, pooled: string): void {
+  const inspect = engine.volume.bind(engine)
+  engine.volume = async (name) =>
+    name === pooled ? { exists: true, isPooled: true } : inspect(name)
+}
+
+t.test('a pool that hangs does not leave a plain volume unguarded', async (t) => {
+  const fixture = new AgentFixture({ volumeStore: { list: () => new Promise(() => {}) } })
+  putIntoPool(fixture, 'archive')
+  recordVolume(fixture, 'archive')
+  recordVolume(fixture)
+  place(fixture)
+  fixture.agent.start()
+  await fixture.untilState(unit, 'active/running')
+  await fixture.time.runFor(60_000)
+  await restartWithoutDisk(fixture)
+  t.same(fixture.engine.all, [])
+})
+
+t.test('a forgotten volume is not called missing because the pool lacks it', async (t) => {
+  const fixture = new AgentFixture()
+  putIntoPool(fixture, 'data')
+  recordVolume(fixture)
+  place(fixture)
+  fixture.agent.start()
+  await fixture.time.runFor(5000)
+  t.equal(fixture.state(unit)?.message, poolingMessage('data'))
+  t.equal(await alarmCount(fixture), 0)
 })
 
 t.test('labels that the engine cannot add to an existing volume are reported', async (t) => {
