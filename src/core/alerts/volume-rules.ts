@@ -2,12 +2,11 @@
  * The alert rules about standby copies, pools and failovers. A summary is public, so it names no volume. No text quotes
  * an error that a machine has reported.
  */
-import { conditionOf } from '../../base/machines/status.ts'
+import { poolStateOf } from '../../base/machines/pool-state.ts'
 import { listNames } from '../../base/text/text.ts'
 import type { VolumeOperation } from '../records/schemas/volume.ts'
 import { copiesOf, copyAgeMsMax, type CopyState, copyStateOf } from '../volumes/copies.ts'
 import { holdsVolumes, isCommitted, isInBackoff } from '../volumes/next-step.ts'
-import { hasBrokenPool, hasDeletedPool } from '../volumes/standbys.ts'
 import type { AlertRule, ClusterFacts, Problem } from './rule.ts'
 
 const command = 'jangada volumes --full'
@@ -99,15 +98,16 @@ export const poolUnwritable: AlertRule = {
   command: 'jangada machines',
   *problems({ machines, volumes }) {
     for (const machine of machines) {
-      if (machine.status === 'left' || !conditionOf(machine, 'PoolUnwritable')) continue
+      const pool = poolStateOf(machine)
+      if (machine.status === 'left' || pool === 'sound') continue
       const owned = volumes.sets.flatMap((set) => (set.owner === machine.id ? set.volumes : []))
       const content = owned.length === 0 ? 'no live volume' : volumesText(owned)
-      const first = hasBrokenPool(machine) ? '' : `, switch ${machine.name} off, and then`
+      const first = pool === 'broken' ? '' : `, switch ${machine.name} off, and then`
       const failover =
         owned.length === 0
           ? ''
           : `. To continue with a copy${first}: jangada volume failover ${owned[0]}`
-      const isDeleted = hasDeletedPool(machine)
+      const isDeleted = pool === 'deleted'
       const next = isDeleted
         ? `do not restart ${machine.name}, and save its volumes: jangada machine drain ${machine.name}`
         : `check the disk with "dmesg" on ${machine.name}${failover}`

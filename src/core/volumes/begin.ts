@@ -2,6 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { isFlapping, totalLostMs } from '../../base/machines/losses.ts'
 import { isRebootPending, type PlannedReboot } from '../../base/machines/planned-reboot.ts'
+import { poolStateOf } from '../../base/machines/pool-state.ts'
 import { conditionOf, rebootMsMax } from '../../base/machines/status.ts'
 import type { VolumeLoss, VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -10,17 +11,7 @@ import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { labelRefusalOf } from './label-rules.ts'
 import { losesData } from './next-step.ts'
-import {
-  copyOn,
-  hasBrokenPool,
-  hasDeletedPool,
-  lacksRoom,
-  lastRoundOf,
-  lossOf,
-  type Machines,
-  readyCopies,
-  takesData,
-} from './standbys.ts'
+import { copyOn, lacksRoom, lastRoundOf, lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
   | { readonly kind: 'pool' }
@@ -83,7 +74,7 @@ export function withoutRefused(machines: readonly string[], situation: Situation
 /** While the owner's data is in doubt, the standbys may have the last copies. */
 export const hasSoundOwner = ({ owner, volumes }: VolumeSet, { machine, records }: Situation) =>
   machine(owner)?.status === 'ready' &&
-  !hasBrokenPool(machine(owner)) &&
+  poolStateOf(machine(owner)) !== 'broken' &&
   records.every(({ name, state }) => state !== 'missing' || !volumes.includes(name))
 
 /** The id of an installation that waits for its lost machine. It cannot be given up, but the volumes can leave it behind. */
@@ -119,7 +110,7 @@ export function situationFor(request: OperationRequest, situation: Situation): S
 }
 
 const isInBrokenPool = ({ sets, machine }: Situation): boolean =>
-  sets.some(({ owner }) => hasBrokenPool(machine(owner)))
+  sets.some(({ owner }) => poolStateOf(machine(owner)) === 'broken')
 
 /** A broken pool may recover, and then a unit without fencing would write again. */
 const hasLiveWriter = (situation: Situation): boolean =>
@@ -278,8 +269,8 @@ function needingPool(
   const copied = request.kind === 'move' && request.to === undefined ? situation.sets : []
   return candidates.map((each) => {
     const { machine } = each
-    const record = situation.machine(machine)
-    const isUsable = takesData(record) || (request.kind === 'failover' && hasDeletedPool(record))
+    const pool = poolStateOf(situation.machine(machine))
+    const isUsable = pool === 'sound' || (pool === 'deleted' && request.kind === 'failover')
     if (!isUsable) return { machine, refusal: 'the pool cannot be written' }
     const isFull = copied.some(({ id }) => lacksRoom(situation, machine, id))
     return isFull ? { machine, refusal: 'the pool has no room for the copy' } : each
@@ -298,7 +289,8 @@ function rebootedFirst(holders: Candidate[], { records, machine }: Situation): C
 
 /** A copy in such a pool is better than none, but the volumes must move on before the next boot. */
 function deletedPoolsLast(holders: Candidate[], { machine }: Situation): Candidate[] {
-  const rankOf = (each: Candidate): number => Number(hasDeletedPool(machine(each.machine)))
+  const rankOf = (each: Candidate): number =>
+    Number(poolStateOf(machine(each.machine)) === 'deleted')
   return holders.toSorted((a, b) => rankOf(a) - rankOf(b))
 }
 
@@ -479,7 +471,7 @@ export function awaitedVolumes({ bundle, records, sets, machine }: Situation): V
 /** Since when the owner cannot serve the volumes in its pool; Infinity if it can. */
 export function failedSinceMs(owner: MachineRecord): number {
   const lostMs = owner.status === 'ready' ? Infinity : owner.statusSinceMs
-  if (!hasBrokenPool(owner)) return lostMs
+  if (poolStateOf(owner) !== 'broken') return lostMs
   return Math.min(lostMs, conditionOf(owner, 'PoolUnwritable')?.sinceMs ?? Infinity)
 }
 

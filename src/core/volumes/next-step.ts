@@ -12,9 +12,9 @@
  * An export is `ready` after `copying`, until its client has read it. The export of a set skips `stopping`.
  */
 import { assertNever } from '../../base/assert.ts'
+import { poolStateOf } from '../../base/machines/pool-state.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { StepReport, VolumeOperation, VolumeProblem } from '../records/schemas/volume.ts'
-import { hasBrokenPool } from './standbys.ts'
 
 export type Phase = VolumeOperation['phase']
 
@@ -161,7 +161,7 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
     kind === 'failover' &&
     from?.status === 'ready' &&
     !facts.isDataMissing &&
-    !hasBrokenPool(from)
+    poolStateOf(from) !== 'broken'
   )
     return interrupted(`${from.name} is back`)
   const readsSource = kind !== 'failover' && imported.length < volumes.length

@@ -1,5 +1,6 @@
 /** Chooses the machines that keep copies of a set, and says how much a failover to one of them would lose. */
 import { totalLostMs } from '../../base/machines/losses.ts'
+import { poolStateOf } from '../../base/machines/pool-state.ts'
 import { conditionOf, rebootMsMax } from '../../base/machines/status.ts'
 import type { PoolFault, VolumeLoss } from '../../base/units/volume-policy.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -19,23 +20,8 @@ export const replaceStandbyAfterMs = 120_000
 export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
   machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
 
-/** Such a pool still serves its volumes, so they can move without a loss. */
-export const hasDeletedPool = (machine: MachineRecord | undefined): boolean =>
-  conditionOf(machine, 'PoolUnwritable')?.reason === ('FileDeleted' satisfies PoolFault)
-
-/** A pool that hangs does not count: it may only be slow, and a failover loses writes. */
-export function hasBrokenPool(machine: MachineRecord | undefined): boolean {
-  const condition = conditionOf(machine, 'PoolUnwritable')
-  if (condition === undefined || hasDeletedPool(machine)) return false
-  return condition.reason !== ('WritesHang' satisfies PoolFault)
-}
-
-/** Whether the machine's pool can take new data. One that hangs cannot. */
-export const takesData = (machine: MachineRecord | undefined): boolean =>
-  conditionOf(machine, 'PoolUnwritable') === undefined
-
 export const canTakeOver = (machine: MachineRecord | undefined): boolean =>
-  machine?.status === 'ready' && !hasBrokenPool(machine)
+  machine?.status === 'ready' && poolStateOf(machine) !== 'broken'
 
 /** The standbys that are ready and can continue with a copy, the newest copy first. */
 export const readyCopies = (set: VolumeSet, machines: Machines) =>
@@ -78,7 +64,7 @@ function readOnlySinceMs(owner: MachineRecord | undefined, copyMs: number): numb
 function isUnreliable(id: string, { machine, nowMs }: Machines): boolean {
   const record = machine(id)
   if (record === undefined) return false
-  if (!takesData(record)) return true
+  if (poolStateOf(record) !== 'sound') return true
   if (conditionOf(record, 'Flapping') === undefined) return false
   return totalLostMs(record, nowMs) >= replaceStandbyAfterMs
 }

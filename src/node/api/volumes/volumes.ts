@@ -3,6 +3,7 @@
  * so that the volume can be created on another machine.
  */
 import { JangadaError } from '../../../base/errors.ts'
+import { poolStateOf } from '../../../base/machines/pool-state.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { volumes, volumeSets } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -31,7 +32,6 @@ import { listNames } from '../../../base/text/text.ts'
 import type { VolumeOperation } from '../../../core/records/schemas/volume.ts'
 import { copiesOf } from '../../../core/volumes/copies.ts'
 import { holdsVolumes } from '../../../core/volumes/next-step.ts'
-import { hasBrokenPool, hasDeletedPool, takesData } from '../../../core/volumes/standbys.ts'
 import { readVolumeRecords, VolumeModel, type VolumeRecords } from '../../volumes/operations.ts'
 import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { operationRow } from './operations.ts'
@@ -112,7 +112,7 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
     const machineName = machine(value.machine)?.name ?? value.machine
     // A machine that cannot read its pool keeps its last report.
     const { pool: _pool, ...withoutPool } = value
-    const report = hasBrokenPool(machine(value.machine)) ? withoutPool : value
+    const report = poolStateOf(machine(value.machine)) === 'broken' ? withoutPool : value
     return withKnownFields(volumeStoreRowSchema, { ...report, machineName })
   })
   return { rows, stores }
@@ -167,7 +167,8 @@ function volumeStatusOf(
   const status = machine ? statusOf(machine) : 'left'
   if (status !== 'ready') return status
   if (state === 'missing') return state
-  return isPooled && !takesData(machine) && !hasDeletedPool(machine) ? 'unwritable' : status
+  const pool = isPooled ? poolStateOf(machine) : 'sound'
+  return pool === 'broken' || pool === 'hanging' ? 'unwritable' : status
 }
 
 /** Throws JGD_CONFLICT. An operation whose machine is lost may never end, so it is no obstacle. */
