@@ -1,4 +1,5 @@
 /** The reasons for which a machine is not switched off. Each text follows "MACHINE stays on: ". */
+import { poolStateOf } from '../../base/machines/pool-state.ts'
 import { isIn, parseIpv4, parseSubnet } from '../../base/network/ipv4.ts'
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -76,12 +77,14 @@ export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   }
 }
 
-/** Why the machine would lose data, or would not come back by itself. */
+/** Why the machine would lose data, or would not come back by itself. This holds for a reboot too. */
 export function whyShutdownIsUnsafe({
   machine,
   needsApproval,
   volume,
-}: PowerFacts): string | undefined {
+}: Pick<PowerFacts, 'machine' | 'needsApproval' | 'volume'>): string | undefined {
+  if (poolStateOf(machine) === 'deleted')
+    return 'the file of its pool was deleted, so all data in the pool would be lost'
   if (!machine.durable && volume !== undefined)
     return `it has no disk, so its volume ${volume} would be deleted`
   return needsApproval ? 'an operator must admit it after each boot' : undefined

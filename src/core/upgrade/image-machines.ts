@@ -1,27 +1,7 @@
-/** Decides which machines are rebooted during a system image upgrade, and what must be true before a reboot. */
+/** Decides what must be true before a machine reboots in a system image upgrade or a rolling reboot. */
 import type { ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { BootFilesRecord } from '../records/schemas/boot.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-
-export interface RebootRisks {
-  /** After a reboot, the machine would wait until an operator admits it. */
-  readonly needsApproval: boolean
-  /**
-   * A volume on the machine, as messages show it: its name, or `for UNIT` if the name depends on the machine. Undefined
-   * if the machine has no volumes.
-   */
-  readonly volume: string | undefined
-}
-
-/** Why the upgrade leaves the reboot of this machine to an operator. Undefined when the upgrade reboots it. */
-export function whyNotRebooted(
-  { durable }: Pick<MachineRecord, 'durable'>,
-  { needsApproval, volume }: RebootRisks,
-): string | undefined {
-  if (!durable && volume !== undefined)
-    return `it has no disk, so a reboot would delete its volume ${volume}`
-  return needsApproval ? 'an operator must admit it after each reboot' : undefined
-}
 
 type BootingMachine = Pick<
   MachineRecord,

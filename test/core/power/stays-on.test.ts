@@ -39,6 +39,8 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   t.match(withCondition('EngineReady', false), 'engine is down')
   t.match(withCondition('ReadonlyFilesystem', true), 'read-only')
   t.equal(withCondition('DiskPressure', true), undefined)
+  const deletedPool = { type: 'PoolUnwritable', status: true, reason: 'FileDeleted', message: '' }
+  t.match(why({}, { conditions: [{ ...deletedPool, sinceMs: 1 }] }), 'pool')
   t.equal(why({ volume: 'data' }), undefined, 'an unused volume on a disk survives a power-off')
   t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
   t.match(why({ volume: 'data', usedVolume: 'data' }), 'uses its volume data')

@@ -1,19 +1,9 @@
 import t from 'tap'
 import { withoutFaults } from '../../../src/core/placement/explain.ts'
 import type { SchedulerMachine, SchedulerUnit } from '../../../src/core/placement/types.ts'
-import {
-  findBootObstacle,
-  mustMoveBeforeReboot,
-  whyNotRebooted,
-} from '../../../src/core/upgrade/image-machines.ts'
+import { findBootObstacle, mustMoveBeforeReboot } from '../../../src/core/upgrade/image-machines.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
 import { id, machine as machineWith, unit, placementReasons } from '../placement/fixture.ts'
-
-t.test('the upgrade does not reboot a machine whose volumes are in memory', async (t) => {
-  const risks = { needsApproval: false, volume: 'data' }
-  t.match(whyNotRebooted({ durable: false }, risks), /would delete its volume data/)
-  t.equal(whyNotRebooted({ durable: true }, risks), undefined)
-})
 
 t.test('a machine reboots only when it can boot the new image', async (t) => {
   const { manifest } = fakeSystemImage({

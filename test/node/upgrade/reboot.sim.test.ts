@@ -235,6 +235,19 @@ t.test('a copy that was broken before does not hold the reboot up', async (t) =>
   t.equal(systemOf(standby).reboots, 1)
 })
 
+t.test('a machine whose pool would be gone after a reboot is left out', async (t) => {
+  const cluster = await startInstalled(10, 2, 1)
+  const standby = (await startDatabase(cluster))[0]!
+  standby.engine.volumes.isPoolFileDeleted = true
+  await until(cluster, 'the machine reports it', () =>
+    cluster.records.machines.values.some(({ conditions }) => conditions),
+  )
+  await start(cluster, [standby])
+  await untilDone(cluster)
+  t.equal(systemOf(standby).reboots, 0)
+  t.match(recordOf(cluster)?.skipped, [{ id: standby.id }])
+})
+
 t.test('a cancelled reboot does not wait for an obstacle, and then reboot after all', async (t) => {
   const cluster = await startInstalled(11)
   const [first, second] = cluster.machines.filter((each) => each !== cluster.leader?.machine)

@@ -1,6 +1,7 @@
 /** Converts the records of machines and members into the input of `core/upgrade`. */
 import { imageNameFor } from '../../../base/machines/image-manifest.ts'
 import { statusOf } from '../../../base/machines/status.ts'
+import { whyShutdownIsUnsafe } from '../../../core/power/stays-on.ts'
 import {
   admissions,
   clusterSettings,
@@ -12,7 +13,6 @@ import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
-import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
 import { type ReleaseIdentity, runsImage } from '../../../core/upgrade/image-versions.ts'
 import {
   hasTargetBinary,
@@ -115,7 +115,7 @@ export async function readImageMachines(
     const volume = record.durable
       ? undefined
       : (volumeOf.get(id) ?? (await findUnitVolume(store, id)))
-    const skipReason = whyNotRebooted(record, { needsApproval, volume })
+    const skipReason = whyShutdownIsUnsafe({ machine: record, needsApproval, volume })
     return skipReason === undefined ? { ...machine, isUpgraded: false } : { ...skipped, skipReason }
   }
   const result: ImageMachine[] = []
@@ -149,12 +149,13 @@ export async function whyRebootIsUnsafe(
 ): Promise<string | undefined> {
   const { id, durable, hasSystemd } = machine
   if (hasSystemd !== true) return 'it does not run systemd'
-  if (durable) return undefined
+  if (durable) return whyShutdownIsUnsafe({ machine, needsApproval: false })
   const admission = await readLocalRecord(store, admissions, id)
   const settings = await readLocalRecord(store, clusterSettings, 'cluster')
   const policy = settings?.value.admission ?? 'sticky'
   const [recorded] = await listRecords(store, volumes, 'local', { under: [id] })
-  return whyNotRebooted(machine, {
+  return whyShutdownIsUnsafe({
+    machine,
     needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
     volume: recorded?.value.name ?? (await findUnitVolume(store, id)),
   })

@@ -161,7 +161,8 @@ export class SimulatedVolumeStore implements VolumeStore {
 
   async findPoolFault(): Promise<PoolFault | undefined> {
     if (this.#tools.testWriteMs > 0) await this.#wait(0, this.#tools.testWriteMs)
-    return this.#disk.isPoolReadOnly ? 'MountedReadOnly' : undefined
+    if (this.#disk.isPoolReadOnly) return 'MountedReadOnly'
+    return this.#disk.isPoolFileDeleted ? 'FileDeleted' : undefined
   }
 
   takeStuckVolume(): undefined {

@@ -57,6 +57,8 @@ export class VolumeDisk {
   pool: 'none' | 'unmounted' | 'mounted' = 'none'
   /** As after a disk error. */
   isPoolReadOnly = false
+  /** Only `findPoolFault` notices this. */
+  isPoolFileDeleted = false
   /** At 0, the disk is full. */
   capacityBytes = 2 ** 40
 
