@@ -31,6 +31,10 @@ export function checkUnitMayUseSecret(
   return notAllowedError(project === undefined ? name : projectEntry(project), secret.name)
 }
 
+/** The entry of an allowlist that covers all replicas of a unit's service. */
+export const entryFor = (unit: string, project: string | undefined): string =>
+  project === undefined ? unit.replace(/@.*\./s, '@*.') : projectEntry(project)
+
 /**
  * Like `checkUnitMayUseSecret`, for a unit submitted with a limited token (limited to some units or machines).
  * A limited token must not give access to the secrets of other teams. So the secret must exist, and an administrator
@@ -67,6 +71,12 @@ export function checkLimitedTokenMayUseSecret(
   )
 }
 
+/** The command that replaces the allowlist of a secret with `entries`. */
+export function allowCommand(name: string, entries: readonly string[]): string {
+  const words = entries.map((entry) => (entry.includes('*') ? `'${entry}'` : entry))
+  return `jangada secret allow ${name} ${words.join(' ')}`
+}
+
 export interface LoginFault {
   readonly kind: 'missing' | 'forbidden' | 'malformed'
   /** Continues "the secret …". */
@@ -84,9 +94,7 @@ export function findLoginFault(
   const next = `htpasswd -nB USER | jangada secret set ${name}`
   if (secret === undefined) return { kind: 'missing', text: 'does not exist', next }
   if (checkUnitMayUseSecret({ name: service, project }, secret) !== undefined) {
-    const entry =
-      project === undefined ? `'${service.replace('@.', '@*.')}'` : projectEntry(project)
-    const allow = `jangada secret allow ${name} ${entry}`
+    const allow = allowCommand(name, [entryFor(service, project)])
     return { kind: 'forbidden', text: `is not allowed for ${service}`, next: allow }
   }
   return secret.hasUsers ? undefined : { kind: 'malformed', text: 'is no list of users', next }
@@ -97,9 +105,10 @@ const reservedSecretError = (name: string): JangadaError =>
     hint: 'store a secret with another name',
   })
 
+/** `secret allow` replaces the list. The hint cannot name the other entries, because limited tokens read it. */
 const notAllowedError = (unit: string, name: string): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', `${unit} may not use the secret ${name}`, {
-    hint: `an administrator can allow it: jangada secret allow ${name} ${unit}`,
+    hint: `an administrator can allow it, together with the secret's other users: jangada secret allow ${name} ${unit}`,
   })
 
 /** The cluster's records about a secret that a machine asks for. */

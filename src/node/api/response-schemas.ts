@@ -741,6 +741,9 @@ export const storedSecretSchema = namedSchema('StoredSecret', 'A secret after it
   notRestarting: strings(
     'The healthy units that keep the earlier value, apart from instances of jobs and one-off containers.',
   ),
+  leftOut: strings(
+    'The entries that `allowed` lacks for the units and schedules that use the secret.',
+  ),
 })
 export type StoredSecret = Shape<typeof storedSecretSchema>
 

@@ -1,6 +1,7 @@
 import t from 'tap'
 import { fromUtf8, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
+import type { SecretRow } from '../../../src/node/api/response-schemas.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'
 import {
@@ -11,6 +12,7 @@ import {
   putUnitState,
   unitFile,
 } from '../../node/api/fixture.ts'
+import { rollOut } from '../../node/api/rollouts.ts'
 import { memoryBlobs } from '../../node/workloads/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
@@ -31,7 +33,8 @@ const piped = (text = value) => ({ terminal: pipedTerminal(text) })
 
 /** A cluster with the secret `password`, which `db.service` on n2 uses. */
 async function withSecret(t: Parameters<typeof makeTestCluster>[0]) {
-  const cluster = await makeTestCluster(t)
+  const blobs = { ...memoryBlobs(), exists: async () => true }
+  const cluster = await makeTestCluster(t, { blobs })
   const { node, jangada } = cluster
   t.match(await jangada('secret set password', piped()), { code: 0, err: '' })
   const file = unitFile('--secret password busybox')
@@ -64,6 +67,31 @@ t.test('a machine can read a secret only if a unit placed there uses it', async 
   await t.rejects(readSecret(node, 'password', { unit: 'web.service' }), refused)
   t.match(await jangada('secret allow password web*'), { out: /password: web\*\n/ })
   await t.rejects(readSecret(node, 'password'), refused, 'the unit is no longer allowed')
+})
+
+t.test('a new allowlist names the users that it leaves out, and how to keep them', async (t) => {
+  const { node, jangada } = await withSecret(t)
+  const file = unitFile('--secret password busybox')
+  const services = [{ name: 'web', file, replicas: 2, ports: [] }]
+  await node.ask('PUT', '/v1/projects/blog', { services, start: ['web'], basedOn: 0 })
+  await node.ask('PUT', '/v1/schedules/dump', { cron: '@daily', job: { file } })
+  await rollOut(node)
+  const changes = ['allow password project/shop', 'set password --units project/shop']
+  for (const change of changes) {
+    const { code, err } = await jangada(`secret ${change}`, piped())
+    t.equal(code, 0)
+    await t.rejects(readSecret(node, 'password'), { code: 'JGD_FORBIDDEN' })
+    const [, advice = ''] = /^next: .*jangada (secret allow .*)/m.exec(err) ?? []
+    t.match(await jangada(advice.replaceAll("'", '')), { code: 0, err: /^$/ })
+    const listed = JSON.parse((await jangada('secret ls --json')).out) as { secrets: SecretRow[] }
+    t.same(listed.secrets[0]?.allowed?.toSorted(), [
+      'db.service',
+      'dump-*@*.service',
+      'project/blog',
+      'project/shop',
+    ])
+    t.equal(await readSecret(node, 'password'), value)
+  }
 })
 
 t.test('a secret is in use while an old project revision or a schedule needs it', async (t) => {

@@ -4,17 +4,24 @@ import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas/trust.ts'
-import { parseAllowlistEntry } from '../../../core/trust/secret-access.ts'
+import {
+  checkUnitMayUseSecret,
+  entryFor,
+  parseAllowlistEntry,
+} from '../../../core/trust/secret-access.ts'
+import { isTemplate } from '../../../core/units/names.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { secretConsumersOf } from '../../cluster-state/secret-consumers.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { readProjectOfUnit } from '../../cluster-state/unit-owner.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
 import { type SecretRow, type StoredSecret, storedSecretSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
+import { allJobsOf } from '../jobs/schedules.ts'
 import { type Route, route } from '../route.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 import { withAllFiles } from '../../cluster-state/units.ts'
@@ -137,7 +144,33 @@ async function storeSecret(
     isValueChanged,
     restarting,
     notRestarting: unitsHaveOldValue ? [...serving.difference(new Set(restarting))] : [],
+    leftOut: await readLeftOut(context, records, record),
   }
+}
+
+/** The entries that the secret's allowlist lacks for its users. Their next containers cannot start. */
+async function readLeftOut(
+  context: ApiContext,
+  { units }: ClusterRecords,
+  secret: SecretRecord,
+): Promise<string[]> {
+  if (secret.units === undefined) return []
+  const store = timeSlicedReader(context)
+  const users: { name: string; project: string | undefined }[] = []
+  for (const unit of await withAllFiles(store, units.values())) {
+    const { name } = unit
+    const file = unitFileOf(unit)
+    const isUnplacedTemplate = isTemplate(name) && unit.desired === 'inactive'
+    if (isUnplacedTemplate || !secretsAndLoginsOf(file).includes(secret.name)) continue
+    const project = await readProjectOfUnit(store, { name, job: file.job, project: file.project })
+    users.push({ name, project })
+  }
+  for (const { value } of await listRecords(store, schedules, 'local')) {
+    if (!value.permissions.secrets?.includes(secret.name)) continue
+    users.push({ name: `${allJobsOf(value.name)}@*.service`, project: value.project })
+  }
+  const refused = users.filter((user) => checkUnitMayUseSecret(user, secret) !== undefined)
+  return [...new Set(refused.map(({ name, project }) => entryFor(name, project)))]
 }
 
 function requireSecretName(name: string): void {

@@ -43,7 +43,7 @@ import {
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** Matches the name of every job that the schedule can start. A token needs access to all of these jobs. */
-const allJobsOf = (schedule: string): string => `${schedule}-*`
+export const allJobsOf = (schedule: string): string => `${schedule}-*`
 
 export const scheduleRoutes = (context: ApiContext): Route[] => [
   listRoute(context),

@@ -1,8 +1,9 @@
 import { toBase64, utf8, readAtMost } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
+import { allowCommand } from '../../../core/trust/secret-access.ts'
 import type { SecretRow, StoredSecret } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
-import { interruptedCode } from '../environment.ts'
+import { type CliEnvironment, interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
@@ -68,8 +69,19 @@ const set = defineCommand({
       environment.printLines([`Secret ${name} stored`])
       environment.printLines(nextSteps(row))
     }
+    warnOfLeftOut(environment, row)
   },
 })
+
+function warnOfLeftOut(
+  { stderr }: Pick<CliEnvironment, 'stderr'>,
+  { name, allowed, leftOut }: StoredSecret,
+): void {
+  if (leftOut.length === 0) return
+  const effect = `Their containers cannot start again with ${name}, and routes with this login are closed`
+  stderr(`warning: the list leaves out ${leftOut.join(' ')}. ${effect}\n`)
+  stderr(`next: to keep them: ${allowCommand(name, [...(allowed ?? []), ...leftOut])}\n`)
+}
 
 /** Names the units that restart, and the units that keep the earlier value. */
 function nextSteps({ name, units, restarting, notRestarting }: StoredSecret): string[] {
@@ -137,12 +149,13 @@ const allow = defineCommand({
         ['$0 secret allow db-password project/shop', ''],
         ["$0 secret allow db-password '*'", 'Every unit'],
       ])
-      .epilogue('Running units are not affected until they start again.'),
+      .epilogue('Replaces the whole list. Running units are not affected until they start again.'),
   handler: async (args) => {
     const { name, units } = args
     const node = openNode(args)
     const row = await node.setSecret(name, { allowed: await permittedUnits(node, units) })
     printResult(args, row, `Units that may use ${name}: ${allowedText(row)}\n`)
+    warnOfLeftOut(args.environment, row)
   },
 })
 

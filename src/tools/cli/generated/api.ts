@@ -4711,6 +4711,8 @@ export interface StoredSecret {
   restarting: readonly string[]
   /** The healthy units that keep the earlier value, apart from instances of jobs and one-off containers. */
   notRestarting: readonly string[]
+  /** The entries that `allowed` lacks for the units and schedules that use the secret. */
+  leftOut: readonly string[]
 }
 
 export interface SubmitUnitRequest {
