@@ -77,6 +77,11 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
+/** A token for a project has no access to jobs, but it deploys the project's schedules. */
+const maySee = (permissions: Permissions, schedule: ScheduleRecord): boolean =>
+  hasJobAccess(permissions, allJobsOf(schedule.name), schedule) ||
+  (schedule.project !== undefined && schedule.project === permissions.limits?.project)
+
 const listRoute = (context: ApiContext): Route =>
   route({
     method: 'GET',
@@ -93,7 +98,7 @@ const listRoute = (context: ApiContext): Route =>
       const store = timeSlicedReader(context)
       const rows: ScheduleRow[] = []
       for (const { value } of await listRecords(store, schedules, 'local')) {
-        if (!hasJobAccess(permissionsOf(caller), allJobsOf(value.name), value)) continue
+        if (!maySee(permissionsOf(caller), value)) continue
         rows.push(await readScheduleRow(store, value, context.clock.wallMs()))
       }
       return { ...listing, schedules: rows }

@@ -59,6 +59,16 @@ t.test('a token for the project deploys a schedule, whose jobs keep its limits',
   t.equal(await stored(), undefined)
 })
 
+t.test('a token for the project lists the schedules of that project, and no others', async (t) => {
+  const { admin, ci } = await setUp(t)
+  await deploy(ci, '', '@daily')
+  const own = { cron: '@daily', job: { file: unitFile() } }
+  t.ok((await admin('PUT', '/v1/schedules/shop-other', own)).status < 300)
+  const { schedules: listed } = (await ci('GET', '/v1/schedules')).value
+  t.match(listed, [{ name: 'shop-dump' }])
+  t.equal(listed.length, 1)
+})
+
 t.test('a schedule follows its service, and keeps its secret and its blobs', async (t) => {
   const { admin, stored } = await setUp(t)
   const blob = 'a'.repeat(64)
