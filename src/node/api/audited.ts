@@ -87,10 +87,11 @@ function auditedRoute(context: AuditContext, route: Route, recordedErrors: WeakS
           const { method, url, client, caller, body, params } = request
           const { name } = params as Readonly<Record<string, string | undefined>>
           const unit = route.url.includes('/units/:name') ? name : undefined
+          const project = route.url.includes('/projects/:name') ? name : undefined
           try {
             return await runAudited(
               context,
-              { method, url, client, caller, body, unit },
+              { method, url, client, caller, body, unit, project },
               async () => route.handler(request, reply),
               () => (route.auditsOutcomeLater ? 'started' : 'ok'),
             )
@@ -111,6 +112,8 @@ export interface AuditedRequest extends FailedRequest {
   readonly body?: unknown
   /** The unit that the request changes. */
   readonly unit?: string | undefined
+  /** The project that the request changes. */
+  readonly project?: string | undefined
 }
 
 /** Runs `work`, and records the request, its result and the revision that `work` wrote. Rejects like `work`. */
@@ -167,11 +170,12 @@ async function record(
   result: string,
   revision: number | undefined,
 ): Promise<void> {
-  const { unit } = request
+  const { unit, project } = request
   const entry: AuditEntry = {
     ...entryOf(context, request, result),
     ...callerFieldsOf(request),
     ...(unit !== undefined && { unit: cutText(unit, nameLengthMax) }),
+    ...(project !== undefined && { project: cutText(project, nameLengthMax) }),
     ...(revision !== undefined && { revision }),
   }
   if (entry.caller !== 'anonymous') return context.audit.record(entry)

@@ -69,6 +69,7 @@ const auditRowSchema = namedSchema('AuditRow', 'An entry of the audit log.', {
     method: 'The HTTP method.',
     url: 'The path and the query string. Bodies are never recorded.',
     unit: 'The unit that the request changed.',
+    project: 'The project that the request changed.',
     revision: 'The revision of the store that the request wrote; absent if it wrote nothing.',
     result: '`ok`, or the code of the error. `started`: a later entry has the result.',
     repeated: 'The number of similar requests that have no entry of their own.',

@@ -1,6 +1,7 @@
 /** One line of the audit log, and the query that selects lines. */
 import * as Type from 'typebox'
 import { parseJson } from '../../base/encoding/parse-json.ts'
+import { serviceOf } from '../../base/units/services.ts'
 import { schemaGuard } from '../../core/records/schema-guard.ts'
 
 export const auditEntrySchema = Type.Object({
@@ -26,6 +27,7 @@ export const auditEntrySchema = Type.Object({
   /** The path and query string. The latter contains the key of a `kv` request. Bodies are never recorded. */
   url: Type.String({ maxLength: 512 }),
   unit: Type.Optional(Type.String({ maxLength: 512 })),
+  project: Type.Optional(Type.String({ maxLength: 512 })),
   /** The revision of the store that the request wrote; absent if the request changed nothing in the store. */
   revision: Type.Optional(Type.Integer({ minimum: 0 })),
   /**
@@ -49,19 +51,30 @@ export const auditQuerySchema = Type.Object({
   /** The id or the name of a token. */
   callerId: Type.Optional(Type.String({ maxLength: 64 })),
   unit: Type.Optional(Type.String({ maxLength: 512 })),
+  /** The project of `unit`. Requests for it match too. */
+  project: Type.Optional(Type.String({ maxLength: 512 })),
   /** If more entries match, only the newest are returned. */
   limit: Type.Integer({ minimum: 1, maximum: auditEntriesMax }),
 })
 export type AuditQuery = Type.Static<typeof auditQuerySchema>
 
 export const matchesQuery = (
-  { atMs, id, name, unit }: AuditEntry,
+  { atMs, id, name, ...entry }: AuditEntry,
   { sinceMs = -Infinity, untilMs = Infinity, ...query }: AuditQuery,
 ): boolean =>
   atMs >= sinceMs &&
   atMs <= untilMs &&
   (query.callerId === undefined || query.callerId === id || query.callerId === name) &&
-  (query.unit === undefined || query.unit === unit)
+  isAboutUnit(entry, query)
+
+type Subject = Pick<AuditEntry, 'unit' | 'project'>
+
+/** A request for a service or a project changes its units, and a request for a unit changes its service. */
+function isAboutUnit({ unit, project }: Subject, wanted: Subject): boolean {
+  if (wanted.unit === undefined) return true
+  if (unit === undefined) return project !== undefined && project === wanted.project
+  return unit === wanted.unit || unit === serviceOf(wanted.unit) || serviceOf(unit) === wanted.unit
+}
 
 /** An entry that is dated later than this from now comes from a wrong clock. */
 const aheadMsMax = 5000

@@ -202,13 +202,15 @@ const readMatching = async (file: RotatedLines, query: AuditQuery): Promise<Audi
 
 async function readNewestFirst(file: RotatedLines, query: AuditQuery): Promise<AuditEntry[]> {
   const found: AuditEntry[] = []
-  const { sinceMs = -Infinity, callerId = '', unit = '', limit } = query
+  const { sinceMs = -Infinity, callerId = '', unit = '', project, limit } = query
+  const subjects = [unit.replace(/@.*/s, '@'), ...(project === undefined ? [] : [project])]
   for await (const lines of file.newestFirst()) {
     const newest = parseEntry(lines[0] ?? '')
     if (newest !== undefined && newest.atMs < sinceMs - clockStepMs) return found
     for (const line of lines) {
       // A cheap substring check skips most lines without parsing them.
-      const entry = line.includes(callerId) && line.includes(unit) ? parseEntry(line) : undefined
+      if (!line.includes(callerId) || !subjects.some((each) => line.includes(each))) continue
+      const entry = parseEntry(line)
       if (entry !== undefined && matchesQuery(entry, query)) found.push(entry)
       if (found.length >= limit) return found
     }

@@ -40,6 +40,34 @@ t.test(
   },
 )
 
+t.test(
+  'the requests about a unit include its restarts, and those for its service and project',
+  async (t) => {
+    const { node, jangada, files } = await makeTestCluster(t)
+    const requestsAbout = async (unit: string): Promise<string[]> => {
+      const { out } = await jangada(`cluster audit --json --unit ${unit}`)
+      const { entries } = JSON.parse(out) as { entries: AuditEntry[] }
+      return entries.map((entry) => `${entry.method} ${entry.unit ?? entry.url}`)
+    }
+    files.set('api@.service', unitFile())
+    await jangada('start --no-block api@.service api@1 api@2')
+    await node.ask('POST', '/v1/restarts', { units: ['api@1.service'] })
+    const [template, first, second] = ['', '1', '2'].map((each) => `POST api@${each}.service`)
+    t.same(await requestsAbout('api@1'), [template, first, first])
+    t.same(await requestsAbout('api'), [template, first, second, first])
+
+    const deploy = (project: string, name: string) => {
+      const services = [{ name, file: unitFile(), replicas: 1, ports: [] }]
+      return node.ask('PUT', `/v1/projects/${project}`, { services, start: [], basedOn: 0 })
+    }
+    await deploy('shop', 'web')
+    await deploy('shop-admin', 'web')
+    t.same(await requestsAbout('shop-admin-web'), ['PUT /v1/projects/shop-admin'])
+    await node.ask('DELETE', '/v1/projects/shop')
+    t.same(await requestsAbout('shop-web@1'), ['PUT /v1/projects/shop', 'DELETE /v1/projects/shop'])
+  },
+)
+
 t.test('jangada cluster audit --follow prints each entry once', async (t) => {
   const { jangada } = await makeTestCluster(t)
   await jangada('kv put a 1')

@@ -1,4 +1,5 @@
 /** Merges the audit logs of all machines. */
+import { serviceOf } from '../../../base/units/services.ts'
 import {
   auditEntriesMax,
   auditQuerySchema,
@@ -8,10 +9,12 @@ import {
 import { readAuditCall } from '../../audit/messages.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { noUnits, readCluster } from '../../cluster-state/cluster-records.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { clusterWallMs } from '../../cluster-state/wall-time.ts'
 import { type AuditResponse, auditResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
+import { readLastProjectOf } from '../services/names.ts'
 import * as Type from 'typebox'
 import { fieldsOf } from '../fields.ts'
 
@@ -24,7 +27,7 @@ const querySchema = Type.Object({
   ),
   ...fieldsOf(auditQuerySchema, {
     callerId: 'Only the requests of the tokens with this name or id.',
-    unit: 'Only the requests that changed this unit.',
+    unit: 'Only the requests that changed this unit, its service or its project.',
   }),
   limit: Type.Integer({
     minimum: 1,
@@ -46,12 +49,14 @@ export const auditRoutes = (context: ApiContext): Route[] => [
       responses: { 200: auditResponseSchema },
     },
     handler: async ({ query: { since, until, callerId, unit, limit } }): Promise<AuditResponse> => {
+      const project = unit && (await readLastProjectOf(timeSlicedReader(context), serviceOf(unit)))
       const query = {
         limit,
         ...(since !== undefined && { sinceMs: since }),
         ...(until !== undefined && { untilMs: until }),
         ...(callerId !== undefined && { callerId }),
         ...(unit !== undefined && { unit }),
+        ...(project && { project }),
       }
       const { machines } = await readCluster(context.store, 'local', noUnits)
       const currentMachines = [...machines.values()].filter(({ status }) => status !== 'left')

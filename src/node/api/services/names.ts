@@ -52,6 +52,16 @@ export const namesRoute = (context: ApiContext): Route =>
     },
   })
 
+/** The project that has this service, or that had it last. */
+export async function readLastProjectOf(
+  store: RecordReader,
+  service: string,
+): Promise<string | undefined> {
+  const isWanted = ({ name }: ServiceName): boolean => name === service
+  const current = (await readCurrent(store, service)).find(isWanted)
+  return (current ?? (await readEverDeployed(store)).findLast(isWanted))?.project
+}
+
 async function readCurrent(store: RecordReader, prefix: string): Promise<readonly ServiceName[]> {
   const found = new Map<string, ServiceName>()
   const recorded = new Set<string>()

@@ -139,7 +139,8 @@ const restartRoute = (context: ApiContext): Route =>
       body: Type.Object({ units: Type.Array(Type.String({ maxLength: 256 }), count) }),
       responses: { 200: Type.Object({ units: Type.Array(unitChangeResponseSchema) }) },
     },
-    handler: async ({ body, caller }) => {
+    handler: async (request) => {
+      const { body, caller } = request
       const names = [...new Set(body.units)]
       const all = names.map((name, at): Decide<UnitChangeResponse> => {
         return async (reading) => {
@@ -149,6 +150,8 @@ const restartRoute = (context: ApiContext): Route =>
         }
       })
       await checkAll(context, all)
-      return { units: await commitTogether(context, all) }
+      const units = await commitTogether(context, all)
+      await auditEachUnit(context, request, units)
+      return { units }
     },
   })

@@ -67,7 +67,7 @@ export const audit = defineCommand({
         since: text('Oldest entry: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
         until: text('Newest entry, in the same form'),
         caller: text('Only requests of the tokens with this name or id'),
-        unit: text('Only requests about this unit'),
+        unit: text('Only requests about this unit, its service or its project'),
         lines: {
           alias: 'n',
           default: 50,

@@ -268,6 +268,11 @@ export interface AuditRow {
    */
   unit?: string
   /**
+   * The project that the request changed.
+   * @maxLength 512
+   */
+  project?: string
+  /**
    * The revision of the store that the request wrote; absent if it wrote nothing.
    * @min 0
    */
@@ -6888,7 +6893,7 @@ export abstract class Operations {
        */
       callerId?: string
       /**
-       * Only the requests that changed this unit.
+       * Only the requests that changed this unit, its service or its project.
        * @maxLength 512
        */
       unit?: string
