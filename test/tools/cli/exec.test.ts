@@ -4,6 +4,8 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { encodeExec, encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
+import { openHttpClient } from '../../../src/platform/http/client.ts'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import {
   type TestResponse,
   ids,
@@ -65,6 +67,33 @@ t.test('a command has standard input, output, error and an exit code', async (t)
   const result = { unit: 'web.service', code: 7, stdout: 'x', stderr: 'on n2\n' }
   t.same(JSON.parse(json.out), result)
   t.equal(json.code, 7)
+})
+
+t.test('a command that ends with its token does not blame the network', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  await submit(node)
+  const refusal = { error: { code: 'JGD_UNAUTHENTICATED', message: 'the token was removed' } }
+  let isRemoved = false
+  async function* started(): AsyncGenerator<Uint8Array> {
+    yield* encodeExec('stdout', new Uint8Array(0))
+    isRemoved = true
+    throw new JangadaError('JGD_UNREACHABLE', 'the connection was reset')
+  }
+  async function* refused(): AsyncGenerator<Uint8Array> {
+    yield utf8(JSON.stringify(refusal))
+  }
+  const openNode: CliEnvironment['openNode'] = (...target) => {
+    const http = openHttpClient(...target)
+    return {
+      async request(request) {
+        if (isRemoved) return { status: 401, chunks: refused() }
+        return request.path.includes('/exec')
+          ? { status: 200, chunks: started() }
+          : http.request(request)
+      },
+    }
+  }
+  t.match(await jangada('exec web -- sh', { openNode }), { code: 1, err: 'JGD_UNAUTHENTICATED' })
 })
 
 t.test('an interactive exec gets a TTY of the same size as the local terminal', async (t) => {

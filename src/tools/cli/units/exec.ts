@@ -5,7 +5,7 @@ import {
   readExecJson,
 } from '../../../base/protocols/exec-frames.ts'
 import { concat, fromUtf8 } from '../../../base/encoding/bytes.ts'
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
 import { type CliEnvironment, interruptedCode } from '../environment.ts'
 import { openNode } from '../node-client.ts'
@@ -91,6 +91,26 @@ interface ExecRequest {
 
 /** Runs the command and resolves with its exit code. */
 export async function runInContainer(args: GlobalArguments, request: ExecRequest): Promise<number> {
+  try {
+    return await runUntilExit(args, request)
+  } catch (error) {
+    // A client that attaches goes on to ask for its unit anyway.
+    if (request.command !== undefined && isJangadaError(error, 'JGD_UNREACHABLE'))
+      await requireValidToken(args, request.unit)
+    throw error
+  }
+}
+
+/** The node closes the connections of a token that has expired or was removed. Only the next request learns why. */
+async function requireValidToken(args: GlobalArguments, unit: string): Promise<void> {
+  try {
+    await openNode(args).listNames({ prefix: [unit] })
+  } catch (error) {
+    if (isJangadaError(error, 'JGD_UNAUTHENTICATED')) throw error
+  }
+}
+
+async function runUntilExit(args: GlobalArguments, request: ExecRequest): Promise<number> {
   const { environment, json } = args
   const { unit, machine, hasTerminal } = request
   const { terminal, signal } = environment
