@@ -247,6 +247,14 @@ t.test('silences are added, listed and removed, with their author', async (t) =>
   )
 })
 
+t.test('the silence of one instance names the command that covers its service', async (t) => {
+  const { node, jangada } = await makeTestCluster(t)
+  await node.ask('PUT', '/v1/units/web@1.service', { file: unitFile() })
+  const { out } = await jangada('alert silence --unit web@1 --reason test')
+  const option = /--unit \S+/.exec(out)?.[0] ?? ''
+  t.match((await jangada(`alert silence ${option} --reason test`)).out, 'unit=web@.service')
+})
+
 t.test('a silence that is wrong, not permitted or one too many is refused', async (t) => {
   const { jangada, node } = await makeTestCluster(t)
   for (const [options, err] of [

@@ -1,5 +1,6 @@
 /** `jangada alert silence`: keeps alerts from being sent for a while. */
 import { shortIdDigits } from '../../../base/ids.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import type { SilenceRow } from '../../../node/api/alerts/response-schemas.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
@@ -15,6 +16,15 @@ const matchersText = ({ matchers }: SilenceRow): string =>
   Object.entries(matchers)
     .map((pair) => pair.join('='))
     .join(' ')
+
+/** Most alerts are about a whole service, because its failing replicas change. */
+function serviceNote({ matchers: { unit } }: SilenceRow): string[] {
+  if (unit === undefined || serviceOf(unit) === unit) return []
+  const option = `--unit ${serviceOf(unit)}`
+  return [
+    `Alerts about its whole service, such as JangadaUnitFailing, are still sent. For these, use ${option}`,
+  ]
+}
 
 const add = defineCommand({
   command: 'add',
@@ -57,6 +67,7 @@ const add = defineCommand({
     })
     printResult(args, silence, [
       `Alerts with ${matchersText(silence)} are silenced for ${durationText(silence.leftMs)}`,
+      ...serviceNote(silence),
       `next: to end the silence early: jangada alert silence rm ${shortIdOf(silence)}`,
     ])
   },
