@@ -48,7 +48,7 @@ const columns = (nowMs: number): readonly Column<AuditRow>[] => [
   {
     name: 'result',
     cell: ({ result, repeated }) =>
-      repeated === undefined ? result : `${result}, ${repeated} more times`,
+      repeated === undefined ? result : `${result}, and ${repeated} other requests`,
   },
   {
     name: 'revision',

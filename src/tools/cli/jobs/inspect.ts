@@ -36,7 +36,7 @@ export const ls = defineCommand({
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listJobs()
-    const empty = 'the cluster has no jobs. To start one: jangada job start FILE'
+    const empty = 'no jobs to list. To start one: jangada job start FILE'
     printList(args, response, jobColumns(args.environment.wallMs()), response.jobs, empty)
   },
 })

@@ -111,10 +111,17 @@ async function withHint(node: NodeClient, error: unknown) {
     return new JangadaError(error.code, error.message, { hint })
   }
   const [, name] = /^(\w[\w.-]*)@/.exec(unit) ?? []
-  if (name === undefined || !(await node.getJob(name).catch(() => undefined))) return error
-  return new JangadaError(error.code, error.message, {
-    hint: `for the output of rows that have ended: jangada job results ${name} --logs`,
-  })
+  const hint = name === undefined ? undefined : await findJobHint(node, name)
+  return hint === undefined ? error : new JangadaError(error.code, error.message, { hint })
+}
+
+/** `name` may be that of a job, or of a schedule. */
+async function findJobHint(node: NodeClient, name: string): Promise<string | undefined> {
+  if (await node.getJob(name).catch(() => undefined))
+    return `for the output of rows that have ended: jangada job results ${name} --logs`
+  const listed = await node.listSchedules().catch(() => undefined)
+  const job = listed?.schedules.find((each) => each.name === name)?.lastJob
+  return job ? `for the output of its last run: jangada job results ${job.name} --logs` : undefined
 }
 
 /**
