@@ -1,5 +1,6 @@
 /** Turns the plan of a project into a deployment. `compose up` and the API's route for Compose files both use it. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { parseContainerUnit } from '../units/container-unit.ts'
 import type { LoadedProject } from './load.ts'
 import { deployedPlanOf } from './one-off.ts'
 import { isSameValue, type PlanOptions, type ProjectPlan, type ServicePlan } from './plan.ts'
@@ -113,9 +114,11 @@ export function keptServices<Service extends ServiceFile>(
       { hint: 'deploy all services and profiles of the project, and add --remove-orphans' },
     )
   }
+  const orphans = kept.filter(({ name }) => !declared.includes(name))
+  const added = drafts.filter(({ name }) => !current.some((each) => each.name === name))
+  requireNoRenamedWriter(plan.name, orphans, added)
   const apart = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
-  if (apart === undefined)
-    return { kept, orphans: kept.flatMap(({ name }) => (declared.includes(name) ? [] : name)) }
+  if (apart === undefined) return { kept, orphans: orphans.map(({ name }) => name) }
   throw new JangadaError(
     'JGD_USAGE',
     `${apart.name} is not part of this deployment, and could no longer reach the other services`,
@@ -123,6 +126,30 @@ export function keptServices<Service extends ServiceFile>(
       hint: 'deploy all services and profiles of the project with this option, and add --remove-orphans',
     },
   )
+}
+
+/** A renamed database would run twice on the same data, and a lock file does not prevent that between containers. */
+function requireNoRenamedWriter(
+  project: string,
+  orphans: readonly ServiceFile[],
+  added: readonly ServiceFile[],
+): void {
+  if (orphans.length === 0 || added.length === 0) return
+  const writesOf = ({ name, file }: ServiceFile) => {
+    const parsed = parseContainerUnit(`${project}-${name}@1.service`, file)
+    const volumes = parsed.ok && !parsed.spec.onlyReadsVolumes ? parsed.spec.needs.volumes : []
+    return (volumes ?? []).map((volume) => [volume, name] as const)
+  }
+  const oldWriters = new Map(orphans.flatMap(writesOf))
+  for (const [volume, name] of added.flatMap(writesOf)) {
+    const orphan = oldWriters.get(volume)
+    if (orphan === undefined) continue
+    throw new JangadaError(
+      'JGD_USAGE',
+      `${orphan} is no longer in the file, and would write to volume ${volume} together with the new service ${name}`,
+      { hint: `add --remove-orphans, or put ${orphan} back into the file if both should run` },
+    )
+  }
 }
 
 /** The order of a project's services. Another order would be another revision. */

@@ -158,6 +158,21 @@ export interface Sibling {
   readonly startConditions: readonly StartCondition[]
   /** It was asked to stop, and may still have a container. */
   readonly isStopping: boolean
+  /** If it was removed from the project: the volumes that it writes to. */
+  readonly abandonedVolumes?: readonly string[]
+}
+
+/** A renamed service must not write to its volume before the container with the old name has stopped. */
+export function removedWriterWait(
+  volumes: readonly string[],
+  siblings: readonly Sibling[],
+): DependencyWait | undefined {
+  for (const { name, isStopping, abandonedVolumes = [] } of siblings) {
+    const volume = abandonedVolumes.find((each) => volumes.includes(each))
+    if (isStopping && volume !== undefined)
+      return { reason: `waits until ${name} has stopped using volume ${volume}`, needsUser: false }
+  }
+  return undefined
 }
 
 /** The services that must stop before `name`, because they depend on `name`, directly or through other services. */

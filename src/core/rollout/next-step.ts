@@ -17,6 +17,7 @@ import {
   type DependencyWaitOf,
   findStoppingDependents,
   type Purpose,
+  removedWriterWait,
   type Sibling,
 } from './dependencies.ts'
 import type { RolloutMemory } from './memory.ts'
@@ -196,14 +197,16 @@ const isAwaited = ({ service, siblings }: StepInput): boolean =>
   )
 
 /** The leader keeps the order of a project, and that of `OrderScope=cluster`. Any other order is the agent's job. */
-const dependencyWait = (
-  { service, dependencies }: StepInput,
+function dependencyWait(
+  { service, dependencies, siblings }: StepInput,
   rules: RolloutRules,
   purpose: Purpose,
-): DependencyWait | undefined =>
-  service.record?.kind === 'counted' || rules.isOrderedAcrossMachines
-    ? dependencies.waitOf(rules, purpose)
-    : undefined
+): DependencyWait | undefined {
+  if (service.record?.kind !== 'counted' && !rules.isOrderedAcrossMachines) return undefined
+  const wait = dependencies.waitOf(rules, purpose)
+  if (wait !== undefined || purpose === 'serve' || rules.writtenVolumes === undefined) return wait
+  return removedWriterWait(rules.writtenVolumes, siblings())
+}
 
 function holdOf(input: StepInput, rules: RolloutRules): Hold | undefined {
   const wait = dependencyWait(input, rules, 'start')

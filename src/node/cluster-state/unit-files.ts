@@ -228,6 +228,7 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
     update,
     startConditions,
     secrets,
+    ...(needs.volumes && !spec.onlyReadsVolumes && { writtenVolumes: needs.volumes }),
     isGlobal: placement.global,
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
     ...(hasStartHooks(spec) && { hasStartHooks: true }),

@@ -1,4 +1,5 @@
 /** `compose stop` and `down` stop a service before its dependencies, in a simulated cluster. */
+import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
@@ -64,7 +65,7 @@ async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
     shape: shapeWithOneVoter(3),
     invariants: [...clusterInvariants, () => ({ name: 'stops', always: recordStops })],
   })
-  const file = { name: 'shop', services: { ...services, ...changes } }
+  const file = { name: 'shop', services: { ...services, ...changes }, volumes: { data: {} } }
   const directory = t.testdir({ 'compose.yaml': JSON.stringify(file) })
   const compose = async (words: string, environment: Partial<CliEnvironment> = {}) => {
     let text = ''
@@ -92,7 +93,9 @@ async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
   }
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   t.has(await compose(`up ${mode}`), { code: 0 })
-  return { cluster, compose, interrupt, running, stopped }
+  const rewrite = (all: object): void =>
+    writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify({ ...file, services: all }))
+  return { cluster, compose, interrupt, rewrite, running, stopped }
 }
 
 for (const mode of ['--no-spread', '--spread']) {
@@ -111,6 +114,26 @@ t.test('"restart" replaces the dependencies first, with --timeout', async (t) =>
   t.has(await compose('restart -t 1'), { code: 0 })
   t.same(stopped, ['db', 'api', 'web'])
   t.equal(running().length, 3)
+})
+
+t.test('a renamed service starts only when its old name has left their volume', async (t) => {
+  const db = { image, stop_grace_period: '3s', volumes: ['data:/data'] }
+  const { cluster, compose, rewrite, running } = await startShop(t, '--spread', { db })
+  const writers = () =>
+    running().flatMap(({ service }) => (service === 'db' || service === 'pg' ? service : []))
+  const watch = async (command: string): Promise<readonly string[]> => {
+    t.has(await compose(`${command} --no-wait`), { code: 0 })
+    const seen = new Set<string>()
+    for (let ms = 0; ms < 14_000; ms += 100) {
+      seen.add(writers().join('+'))
+      await cluster.runFor(100)
+    }
+    return [...seen].filter(Boolean)
+  }
+  // `db` is the last of three services to stop.
+  rewrite({ pg: db })
+  t.same(await watch('up --remove-orphans'), ['db', 'pg'])
+  t.same(await watch('rollback'), ['pg', 'db'])
 })
 
 t.test('the stop order applies to indirect dependencies too', async (t) => {

@@ -85,14 +85,17 @@ export const readSiblings = (model: ClusterModel, project: string): readonly Sib
     .filter((each): each is CountedService => each.kind === 'counted' && each.project === project)
     .map(({ name, replicas, target, canary, desired, request }) => {
       const [first = name] = replicaNames(name, replicas === 'global' ? replicas : 1)
-      const conditionsOf = ({ revision }: { readonly revision: string }) =>
-        rulesOf(first, revision, model.revisions.get(name, revision)?.value.file).startConditions
+      const rules = [target, ...(canary ? [canary.other] : [])].map(({ revision }) =>
+        rulesOf(first, revision, model.revisions.get(name, revision)?.value.file),
+      )
       const isPending = model.statuses.get(name)?.value.applied !== request
       const runs = (unit: string): boolean => unitSituationOf(model, unit).copies.some(mayRun)
       return {
         name,
-        startConditions: [target, ...(canary ? [canary.other] : [])].flatMap(conditionsOf),
+        startConditions: rules.flatMap((each) => each.startConditions),
         isStopping: desired !== 'launched' && (isPending || [...model.unitsOf(name)].some(runs)),
+        abandonedVolumes:
+          desired === 'removed' ? rules.flatMap((each) => each.writtenVolumes ?? []) : [],
       }
     })
 

@@ -162,6 +162,22 @@ t.test('a service that is no longer in the file runs until the user removes it',
   t.notMatch((await compose('up --remove-orphans')).out, 'db-1')
 })
 
+t.test('a renamed service does not write to a volume beside its old name', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  const mounting = (name: string, mode = 'rw') =>
+    `${name}: {image: "db:1", volumes: ["data:/data:${mode}"]}`
+  const volumes = '\nvolumes: {data: {}}'
+  write(mounting('db'), volumes)
+  await compose('up')
+  write(mounting('pg'), volumes)
+  t.match(await compose('up'), { code: 2, err: /shop_data[^]*next: .*--remove-orphans/ })
+  t.notMatch((await compose('ps')).out, 'pg-1')
+  write(mounting('reader', 'ro'), volumes)
+  t.has(await compose('up'), { code: 0 }, 'a reader does no harm')
+  write(mounting('pg'), volumes)
+  t.has(await compose('up --remove-orphans'), { code: 0 })
+})
+
 t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
