@@ -104,7 +104,10 @@ export function requireNoErrors(
 ): void {
   const [first] = errors.values()
   if (first === undefined) return
-  const hint = `${first.hint ?? errorCodes[first.code].remedy.replaceAll('`', '')}. Then ${next}`
+  const remedy = first.hint ?? errorCodes[first.code].remedy.replaceAll('`', '')
+  // The remedy of an interruption is the same command, which may replace volumes that are back. `next` knows better.
+  const isInterruption = first.hint === undefined && first.code.endsWith('_INTERRUPTED')
+  const hint = isInterruption ? next : `${remedy}. Then ${next}`
   const message = `${what} ${listNames([...errors.keys()])}: ${first.message}`
   throw new JangadaError(first.code, message, { hint })
 }

@@ -1,6 +1,7 @@
 /** Restores in a simulated cluster: into a new cluster, and over existing data. */
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { errorCodes } from '../../../src/base/errors.ts'
 import { maxKeyLength } from '../../../src/core/store/types.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { openReceiver } from '../../../src/node/alerts/receivers.ts'
@@ -260,6 +261,22 @@ void t.test('a removed project stays removed if its data cannot be replaced', as
   await f.runTask(cluster, { kind: 'restore', volume: 'data', existing: 'replace' })
   await f.runTask(cluster, { ...replaceShop, existing: 'keep' })
   t.ok(await volumes.untilWritten(cluster), 'the steps of the hint bring it back')
+})
+
+// The same command would undo the writes to the volumes that are back.
+void t.test('an interrupted restore does not advise to replace all volumes again', async (t) => {
+  const cluster = await backUpAndRemove('')
+  cluster.repositories.callMs = 3000
+  await f.startTask(cluster, replaceShop)
+  await volumes.until(cluster, 'the import begins', () => f.openOperations(cluster).length > 0)
+  await request(
+    cluster,
+    'DELETE',
+    `/v1/volumes/data/operations/${f.openOperations(cluster)[0]!.id}`,
+  )
+  const { error } = await f.untilTask(cluster)
+  t.match(error, { code: 'JGD_VOLUME_INTERRUPTED', hint: /--volume NAME --existing replace/ })
+  t.notMatch(error?.hint, errorCodes.JGD_VOLUME_INTERRUPTED.remedy)
 })
 
 void t.test('a restored schedule does not repeat a run', async (t) => {
