@@ -36,7 +36,7 @@ import { ReportLoop } from './status/report-loop.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
 import { resolveContainer } from './unit-container.ts'
 import { earlierFileError, ExecSessions } from './exec/exec.ts'
-import { Fence, fencedEvent } from './fence.ts'
+import { Fence, fencedEvent, StartNotAllowed } from './fence.ts'
 import { FloatingAddresses } from './floating-addresses.ts'
 import { EngineFailuresFile } from './engine/failures-file.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
@@ -52,7 +52,7 @@ import { unitsWithOldNameServers } from './name-servers.ts'
 import { ClusterSocket } from './overlay/cluster-socket.ts'
 import type { LocalProxies } from './overlay/local-proxies.ts'
 import { UnitAddresses } from './overlay/unit-addresses.ts'
-import { PlacedUnits } from './placed-units.ts'
+import { PlacedUnits, staysOnItsMachine } from './placed-units.ts'
 import { MachineConditions } from './status/machine-conditions.ts'
 import { MachineDevices } from './status/devices.ts'
 import { VolumeGuard } from './volumes/guard.ts'
@@ -716,6 +716,10 @@ export class Agent {
       requireStartAllowed: async (spec, container) => {
         await this.#unlistedContainers.throwIfStillRunning(spec.name)
         await this.#volumeGuard.requireVolumes(spec, container)
+        // Any other unit may lose its old container and fail here, because the leader then moves it.
+        const problem = this.#machineConditions.whyEngineCannotWrite
+        if (problem !== undefined && staysOnItsMachine(spec))
+          throw new StartNotAllowed(problem, 'resource', 'machine')
       },
       secrets: this.#unitSecrets,
       ...this.#resources,

@@ -7,7 +7,7 @@
 import { setNewest } from '../../base/collections/set-newest.ts'
 import type { ContainerFacts } from '../../base/units/engine-facts.ts'
 import { describeError } from '../../base/errors.ts'
-import type { WaitReason } from '../../base/units/run.ts'
+import type { StartFault, WaitReason } from '../../base/units/run.ts'
 import type { KnownMachines } from '../cluster-state/known-machines.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -349,13 +349,17 @@ const hasEnded = (state: ContainerFacts['state']): boolean => state === 'exited'
 export class StartNotAllowed extends Error {
   override readonly name = 'StartNotAllowed'
   readonly reason: WaitReason
+  /** Whose fault it is if an update is held up. */
+  readonly fault: StartFault
 
   constructor(
     message = 'Fencing=stop: the unit waits until a voter acknowledges a heartbeat of this machine',
     reason: WaitReason = 'resource',
+    fault: StartFault = 'unknown',
   ) {
     super(message)
     this.reason = reason
+    this.fault = fault
   }
 }
 

@@ -332,3 +332,10 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   update: spec.update,
   orderScope: spec.orderScope,
 })
+
+/** Whether the leader leaves the unit on a machine that cannot start it. */
+export const staysOnItsMachine = ({ placement, needs }: ContainerUnitSpec): boolean =>
+  placement.global ||
+  placement.machineId !== undefined ||
+  placement.fencing === 'stop' ||
+  (needs.volumes ?? []).length > 0

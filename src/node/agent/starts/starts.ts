@@ -234,10 +234,8 @@ export class Starts {
       if (signal.aborted) return { kind: 'cancelled' }
       if (isJangadaError(error, 'JGD_ENGINE_DOWN')) return { kind: 'engine-down' }
       const run = error instanceof StartNotAllowed ? waitOf(error) : pulling
-      return {
-        kind: 'failed',
-        obstacle: { run, fault: faultOf(error), message: describeError(error) },
-      }
+      const fault = error instanceof StartNotAllowed ? error.fault : faultOf(error)
+      return { kind: 'failed', obstacle: { run, fault, message: describeError(error) } }
     } finally {
       timeout.end()
     }

@@ -164,6 +164,11 @@ export class MachineConditions {
     return this.#isRestored ? this.#reported : undefined
   }
 
+  /** Undefined while the engine can write to its disk. */
+  get whyEngineCannotWrite(): string | undefined {
+    return this.#readOnly.engine && withRemedy(this.#readOnly.engine)
+  }
+
   /**
    * Call this once, with the conditions in the machine's record. The checks do not wait for it, because the store may
    * have no quorum.

@@ -13,6 +13,7 @@ import {
 import { jobFile, range, startJob, waitForJob } from '../../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import {
+  request,
   requestFrom,
   nonLeaders,
   machinesRunning,
@@ -221,6 +222,30 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   await startUnit(cluster, 'back.service', plainUnit)
   await waitUntilUnitsRunExactlyOnce(cluster, 'back.service')
   t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
+})
+
+t.test('an update does not stop a unit that is tied to a read-only disk', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const machine = cluster.machines[1]!
+  // The disk says nothing about the new file, so the update must not be rolled back.
+  const rules = `MachineID=${machine.id}\nUpdateParallelism=1\nUpdateFailureAction=rollback`
+  const deploy = (version: number) =>
+    request(cluster, 'PUT', '/v1/units/here.service', {
+      file: unitFile(rules, { flags: `--env VERSION=${version}` }),
+      desired: 'launched',
+      replace: true,
+    })
+  await deploy(1)
+  await waitUntilUnitsRunExactlyOnce(cluster, 'here.service')
+  const before = runningContainers([machine])
+  machine.engine.imageStore.isReadOnly = true
+  t.ok(await waitForConditions(cluster, machine, ['ReadonlyFilesystem=true']))
+  await deploy(2)
+  await cluster.runFor(40_000)
+  t.same(runningContainers([machine]), before)
+  machine.engine.imageStore.isReadOnly = false
+  const isReplaced = () => runningContainers([machine]).some((each) => !before.includes(each))
+  t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'the update goes on after the repair')
 })
 
 t.test('a read-only state directory is a condition, also across a restart', async (t) => {
