@@ -148,7 +148,12 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
     if (facts.to.status === 'lost') return interrupted(`${facts.to.name} is lost`)
   }
   if (!facts.ownsVolumes) return interrupted('a volume was forgotten')
-  if (operation.isCancelled === true) return interrupted('it was cancelled')
+  if (operation.isCancelled === true) {
+    // A client also cancels when its transfer has failed.
+    return interrupted(
+      facts.to?.status === 'lost' ? `${facts.to.name} is lost` : 'it was cancelled',
+    )
+  }
   if (facts.report?.error !== undefined) return facts.report.error
   if (kind === 'move' && facts.hasNewVolume) return interrupted('another volume was added')
   if (kind === 'pool' && !facts.hasPolicy) return interrupted('no unit asks for the pool any more')

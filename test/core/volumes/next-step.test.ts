@@ -77,6 +77,7 @@ t.test(
     }
     const from = machine(a, lost(0))
     t.equal(why({ isCancelled: true }), 'it was cancelled')
+    t.equal(why({ isCancelled: true }, { to: machine(b, lost(0)), nowMs }), 'b is lost')
     t.equal(why({}, { report: { ...report, error: { code: 'X', message: 'full' } } }), 'full')
     t.equal(why({}, { ownsVolumes: false }), 'a volume was forgotten')
     t.equal(why({}, { hasNewVolume: true }), 'another volume was added')
