@@ -62,7 +62,7 @@ export const engineWait: Wait = { reason: 'engine', message: 'waits for the cont
 
 export const missingVolumeMessage = (volume: string, machine: string): string =>
   `volume ${volume} is missing on ${machine}: it was removed, or the container engine has started without its disk. ` +
-  `Next: mount the disk and restart the engine, or use "jangada volume failover" or "jangada volume import". To start with an empty volume: ` +
+  `Next: mount the disk and restart the engine, or get the data back from a standby ("jangada volume failover"), a backup ("jangada backup restore") or an export. To start with an empty volume: ` +
   `jangada volume forget ${volume} --machine ${machine}`
 
 export const missingPathMessage = (volume: string, machine: string, path: string): string =>

@@ -58,6 +58,7 @@ import { parseServiceFiles } from '../../workloads/projects/service-files.ts'
 import { listProjects, readInputs, readStatus, waitForStatus } from './reads.ts'
 import { findNewestImages } from '../../workloads/revisions.ts'
 import { findNetworkWarnings } from '../../workloads/projects/network-warnings.ts'
+import { findVolumeWarnings } from '../../workloads/projects/volume-warnings.ts'
 import { readRisks } from './risks.ts'
 
 const serviceNames = (description: string) =>
@@ -341,10 +342,16 @@ export async function deployProject(
   )
   const copyWarnings = await replicateBlobs(context, project, files)
   const networkWarnings = await findNetworkWarnings(context.store, project, files)
+  const volumeWarnings = await findVolumeWarnings(context.store, project, files)
   const response = await commitAndAwaitApplied(context.store, () =>
     decideDeployment({ ...context, permissions }, { ...deployment, newest }, files),
   )
-  const warnings = [...(response.warnings ?? []), ...networkWarnings, ...copyWarnings]
+  const warnings = [
+    ...(response.warnings ?? []),
+    ...networkWarnings,
+    ...volumeWarnings,
+    ...copyWarnings,
+  ]
   return { ...response, ...(warnings.length > 0 && { warnings }) }
 }
 
