@@ -22,6 +22,7 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import {
   missingPathMessage,
   missingVolumeMessage,
@@ -71,7 +72,8 @@ export interface VolumeGuardOptions {
   readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
   readonly volumeAgent?: Pick<VolumeAgent, 'reinstall' | 'releaseLost' | 'poolFailureOf'>
   /** The units on this machine. Undefined while they are not known. */
-  readonly placedUnits: () => readonly { readonly name: string }[] | undefined
+  readonly placedUnits: () =>
+    readonly { readonly name: string; readonly isLeaving?: boolean }[] | undefined
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
   readonly store: Pick<StoreAccess, 'range' | 'transact'>
   readonly clock: Clock
@@ -109,6 +111,7 @@ export class VolumeGuard {
       if (!(await containers.volume(name)).exists && (await this.#recordOf(name))?.state)
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
     }
+    this.#requireNoPredecessor(spec)
     await this.#requirePool(spec)
     await this.#requirePlain(spec, container)
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
@@ -130,6 +133,27 @@ export class VolumeGuard {
   /** Call this when the engine has connected, and when a unit has a new container with volumes. */
   check(): void {
     this.#checkTask.request()
+  }
+
+  /**
+   * A database under a new name must not open its data while the old one still closes it. The leader keeps that order within
+   * a project, but not for a machine that was cut off. A volume that replicas or placed units share is meant to be shared.
+   */
+  #requireNoPredecessor({ name, needs, onlyReadsVolumes }: ContainerUnitSpec): void {
+    const { clusterId, lastContainerList, placedUnits } = this.#options
+    if (onlyReadsVolumes === true) return
+    const isPredecessor = (unit: string): boolean =>
+      serviceOf(unit) !== serviceOf(name) &&
+      placedUnits()?.every((each) => each.name !== unit || each.isLeaving === true) === true
+    for (const volume of needs.volumes ?? []) {
+      const users = (lastContainerList() ?? []).flatMap((container) => {
+        if (container.state !== 'running' || !container.volumes?.includes(volume)) return []
+        const owner = ownerOf(container)
+        return owner?.clusterId === clusterId ? owner.unit : []
+      })
+      if (users.length > 0 && users.every(isPredecessor))
+        throw new StartNotAllowed(`waits until ${users[0]} has stopped using volume ${volume}`)
+    }
   }
 
   /** A unit may mount a volume with a driver or options by its name alone, unless its own project has removed them from the file. */

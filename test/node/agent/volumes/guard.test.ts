@@ -103,6 +103,29 @@ t.test('a unit waits for a volume that was removed, and starts when it is forgot
   await fixture.untilState(unit, 'active/running')
 })
 
+for (const [successor, overlaps] of [
+  ['pg@1.service', false],
+  ['db@2.service', true],
+] as const)
+  t.test(`${successor} comes while db@1.service leaves their volume`, async (t) => {
+    const fixture = new AgentFixture()
+    // Without --init, the container ignores SIGTERM.
+    const lines = [
+      'TimeoutStopSec=10',
+      'ExecStart=/usr/bin/docker run -v data:/d busybox:jangada sleep 100000',
+    ]
+    fixture.place('db@1.service', lines)
+    fixture.agent.start()
+    await fixture.untilState('db@1.service', 'active/running')
+    fixture.unplace('db@1.service')
+    fixture.place(successor, lines)
+    await fixture.time.runFor(5000)
+    t.equal(fixture.engine.running.length, overlaps ? 2 : 1)
+    await fixture.time.runFor(10_000)
+    t.equal(fixture.engine.running.length, 1)
+    t.equal(fixture.state(successor)?.run.state, 'running')
+  })
+
 /** Makes the engine say that this volume is in the pool. */
 function putIntoPool({ engine }: AgentFixture, pooled: string): void {
   const inspect = engine.volume.bind(engine)
