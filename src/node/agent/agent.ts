@@ -68,6 +68,7 @@ import {
   pullLimits,
   type StartAction,
   type StartOutcome,
+  type StartsOptions,
 } from './starts/starts.ts'
 import { StuckContainers } from './engine/stuck-containers.ts'
 import { type ReconciledUnits, UnitReporter } from './status/unit-reporter.ts'
@@ -695,6 +696,10 @@ export class Agent {
 
   #createActionRunner(bootId: string): ActionRunner {
     const { clusterId, machineId, containers, clock, host, log, address, copyImage } = this.#options
+    const requireUsable: StartsOptions['requireStartAllowed'] = async (spec, container) => {
+      await this.#unlistedContainers.throwIfStillRunning(spec.name)
+      await this.#volumeGuard.requireVolumes(spec, container)
+    }
     return new ActionRunner({
       clusterId,
       machineId,
@@ -714,8 +719,11 @@ export class Agent {
       prepare: (...args) => this.#prepare(...args),
       beforeRemoval: (unit, id) => this.#savePreviousRun(unit, id),
       requireStartAllowed: async (spec, container) => {
-        await this.#unlistedContainers.throwIfStillRunning(spec.name)
-        await this.#volumeGuard.requireVolumes(spec, container)
+        await requireUsable(spec, container)
+        this.#volumeGuard.predecessors.requireNone(spec)
+      },
+      requireReplacementAllowed: async (spec, container) => {
+        await requireUsable(spec, container)
         // Any other unit may lose its old container and fail here, because the leader then moves it.
         const problem = this.#machineConditions.whyEngineCannotWrite
         if (problem !== undefined && staysOnItsMachine(spec))

@@ -337,5 +337,7 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
 export const staysOnItsMachine = ({ placement, needs }: ContainerUnitSpec): boolean =>
   placement.global ||
   placement.machineId !== undefined ||
+  placement.group !== undefined ||
+  placement.machineOf.length > 0 ||
   placement.fencing === 'stop' ||
   (needs.volumes ?? []).length > 0

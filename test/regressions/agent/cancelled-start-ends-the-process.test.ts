@@ -55,6 +55,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     onStuck: () => undefined,
     beforeRemoval: () => Promise.resolve(),
     requireStartAllowed: () => Promise.resolve(),
+    requireReplacementAllowed: () => Promise.resolve(),
   })
 }
 

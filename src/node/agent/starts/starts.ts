@@ -92,6 +92,8 @@ export interface StartsOptions extends ContainerContext {
   readonly beforeRemoval: (unit: UnitName, containerId: string) => Promise<void>
   /** Rejects with `StartNotAllowed` while something on this machine forbids the start. */
   readonly requireStartAllowed: (spec: ContainerUnitSpec, container: ContainerSpec) => Promise<void>
+  /** Rejects with `StartNotAllowed` while the unit's old container must stay, because this one could not start. */
+  readonly requireReplacementAllowed: StartsOptions['requireStartAllowed']
   /** Resolves when the machine has everything that the container needs. Rejects when `signal` aborts. */
   readonly prepare: (
     unit: UnitName,
@@ -202,8 +204,8 @@ export class Starts {
         signal,
       )
       // Do not stop the old container if its replacement would have to wait for a volume, a secret or its files.
-      const { secrets, blobs, requireStartAllowed } = this.#options
-      await rejectOnAbort(requireStartAllowed(spec, container), signal)
+      const { secrets, blobs, requireReplacementAllowed } = this.#options
+      await rejectOnAbort(requireReplacementAllowed(spec, container), signal)
       const wanted = { unit, hash, uses: ready.secrets }
       const fetching = secrets.fetchAhead(wanted, (text) => report(preparing, text), signal)
       const message = await rejectOnAbort(fetching, signal)

@@ -9,7 +9,6 @@
  *
  * The engine also creates a missing host path. So the record of `UNIT:paths` notes each path that has existed.
  */
-import type { ContainerFacts } from '../../../base/units/engine-facts.ts'
 import {
   type ContainerSpec,
   externalVolumeLabel,
@@ -22,7 +21,6 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
-import { serviceOf } from '../../../base/units/services.ts'
 import {
   missingPathMessage,
   missingVolumeMessage,
@@ -52,14 +50,14 @@ import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts
 import type { StoreAccess } from '../../replica/store-access.ts'
 import type { VolumeAgent } from '../../volumes/volume-agent.ts'
 import { StartNotAllowed } from '../fence.ts'
+import { Predecessors, type PredecessorsOptions } from './predecessors.ts'
 import type { StoredData, VolumeStore } from '../../../ports/engine/volume-store.ts'
 
 /** Time between two checks on a machine that has volumes. A check lists the records, the held volumes and the pool. */
 const checkEveryMs = 10_000
 
-export interface VolumeGuardOptions {
+export interface VolumeGuardOptions extends PredecessorsOptions {
   readonly machineId: MachineId
-  readonly clusterId: string
   readonly facts: {
     /** The machine's name, for messages. */
     readonly name: string
@@ -71,10 +69,6 @@ export interface VolumeGuardOptions {
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
   readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
   readonly volumeAgent?: Pick<VolumeAgent, 'reinstall' | 'releaseLost' | 'poolFailureOf'>
-  /** The units on this machine. Undefined while they are not known. */
-  readonly placedUnits: () =>
-    readonly { readonly name: string; readonly isLeaving?: boolean }[] | undefined
-  readonly lastContainerList: () => readonly ContainerFacts[] | undefined
   readonly store: Pick<StoreAccess, 'range' | 'transact'>
   readonly clock: Clock
   readonly log: Log
@@ -83,6 +77,7 @@ export interface VolumeGuardOptions {
 }
 
 export class VolumeGuard {
+  readonly predecessors: Predecessors
   readonly #options: VolumeGuardOptions
   readonly #checkTask = new CoalescedTask(() => this.#checkAndRepeat())
   #timer: Timer | undefined
@@ -95,6 +90,7 @@ export class VolumeGuard {
 
   constructor(options: VolumeGuardOptions) {
     this.#options = options
+    this.predecessors = new Predecessors(options)
     options.signal.addEventListener('abort', () => this.#timer?.cancel(), { once: true })
   }
 
@@ -106,12 +102,12 @@ export class VolumeGuard {
     const { HostConfig = {} } = container
     const { containers, facts, machineId: machine, onEvent } = this.#options
     const unit = spec.name
+    if (spec.needs.volumes !== undefined) this.predecessors.observe()
     if (facts.durable) await this.#requirePaths(spec, HostConfig)
     for (const name of facts.durable ? localVolumesOf(HostConfig) : []) {
       if (!(await containers.volume(name)).exists && (await this.#recordOf(name))?.state)
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name), 'unusable-volume')
     }
-    this.#requireNoPredecessor(spec)
     await this.#requirePool(spec)
     await this.#requirePlain(spec, container)
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
@@ -133,27 +129,6 @@ export class VolumeGuard {
   /** Call this when the engine has connected, and when a unit has a new container with volumes. */
   check(): void {
     this.#checkTask.request()
-  }
-
-  /**
-   * A database under a new name must not open its data while the old one still closes it. The leader keeps that order within
-   * a project, but not for a machine that was cut off. A volume that replicas or placed units share is meant to be shared.
-   */
-  #requireNoPredecessor({ name, needs, onlyReadsVolumes }: ContainerUnitSpec): void {
-    const { clusterId, lastContainerList, placedUnits } = this.#options
-    if (onlyReadsVolumes === true) return
-    const isPredecessor = (unit: string): boolean =>
-      serviceOf(unit) !== serviceOf(name) &&
-      placedUnits()?.every((each) => each.name !== unit || each.isLeaving === true) === true
-    for (const volume of needs.volumes ?? []) {
-      const users = (lastContainerList() ?? []).flatMap((container) => {
-        if (container.state !== 'running' || !container.volumes?.includes(volume)) return []
-        const owner = ownerOf(container)
-        return owner?.clusterId === clusterId ? owner.unit : []
-      })
-      if (users.length > 0 && users.every(isPredecessor))
-        throw new StartNotAllowed(`waits until ${users[0]} has stopped using volume ${volume}`)
-    }
   }
 
   /** A unit may mount a volume with a driver or options by its name alone, unless its own project has removed them from the file. */
@@ -267,6 +242,7 @@ export class VolumeGuard {
   /** Resolves with false if the machine has no volumes to look after. */
   async #checkAll(): Promise<boolean> {
     const { store, machineId, clusterId, volumes: engine } = this.#options
+    this.predecessors.observe()
     // Take the list first, because the container may be gone when the store has answered.
     const mounted = (this.#options.lastContainerList() ?? []).flatMap((container) => {
       const owner = ownerOf(container)
@@ -288,7 +264,7 @@ export class VolumeGuard {
       const hasData = exists && (await this.#hasData(volume, list))
       if (hasData !== undefined) await this.#writeState(record, hasData)
     }
-    const placed = this.#options.placedUnits()?.map(({ name }) => name)
+    const placed = this.#options.placedUnits()?.map(({ name }): string => name)
     // No unit has the empty name, so the hold for a record ends with that record.
     for (const [volume, unit] of held)
       if (!wanted.has(volume) && placed?.includes(unit) === false) await engine.release(volume)

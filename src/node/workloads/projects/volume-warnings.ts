@@ -22,10 +22,10 @@ export async function findVolumeWarnings(
 ): Promise<readonly DeploymentWarning[]> {
   const wanted = new Set(files.flatMap(({ spec }) => volumesOf(spec)))
   if (wanted.size === 0) return []
+  const used = await readUsedVolumes(store, project)
+  if (used.isSubsetOf(wanted)) return []
   const records = await listRecords(store, volumes, 'local')
   const existing = new Set(records.map(({ value }) => value.name))
-  if (wanted.isSubsetOf(existing)) return []
-  const used = await readUsedVolumes(store, project)
   const left = [...used.intersection(existing).difference(wanted)]
   if (left.length === 0) return []
   return files.flatMap(({ service, spec }) => {

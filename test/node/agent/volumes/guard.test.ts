@@ -103,28 +103,48 @@ t.test('a unit waits for a volume that was removed, and starts when it is forgot
   await fixture.untilState(unit, 'active/running')
 })
 
-for (const [successor, overlaps] of [
-  ['pg@1.service', false],
-  ['db@2.service', true],
+/** The container ignores SIGTERM, so it takes ten seconds to stop. */
+const slowToStop = (flags: string, seconds = 10) => [
+  `TimeoutStopSec=${seconds}`,
+  `ExecStart=/usr/bin/docker run ${flags} busybox:jangada sleep 100000`,
+]
+
+/** `db@1.service` and `backup.service` run with the same volume. */
+async function withSharedVolume(): Promise<AgentFixture> {
+  const fixture = new AgentFixture()
+  fixture.place('db@1.service', slowToStop('-v data:/d'))
+  fixture.place('backup.service', slowToStop('-v data:/d', 1))
+  fixture.agent.start()
+  await fixture.untilState('db@1.service', 'active/running')
+  await fixture.untilState('backup.service', 'active/running')
+  return fixture
+}
+
+for (const [successor, waits] of [
+  ['pg@1.service', true],
+  ['db@2.service', false],
 ] as const)
   t.test(`${successor} comes while db@1.service leaves their volume`, async (t) => {
-    const fixture = new AgentFixture()
-    // Without --init, the container ignores SIGTERM.
-    const lines = [
-      'TimeoutStopSec=10',
-      'ExecStart=/usr/bin/docker run -v data:/d busybox:jangada sleep 100000',
-    ]
-    fixture.place('db@1.service', lines)
-    fixture.agent.start()
-    await fixture.untilState('db@1.service', 'active/running')
+    const fixture = await withSharedVolume()
     fixture.unplace('db@1.service')
-    fixture.place(successor, lines)
+    fixture.place(successor, slowToStop('-v data:/d'))
     await fixture.time.runFor(5000)
-    t.equal(fixture.engine.running.length, overlaps ? 2 : 1)
+    t.equal(fixture.engine.running.length, waits ? 2 : 3)
     await fixture.time.runFor(10_000)
-    t.equal(fixture.engine.running.length, 1)
+    t.equal(fixture.engine.running.length, 2)
     t.equal(fixture.state(successor)?.run.state, 'running')
   })
+
+t.test('a unit that has shared a volume does not wait for the other user to stop', async (t) => {
+  const fixture = await withSharedVolume()
+  await fixture.restartAgent()
+  await fixture.time.runFor(1000)
+  const before = fixture.engine.running.map(({ id }) => id)
+  fixture.unplace('db@1.service')
+  fixture.place('backup.service', slowToStop('-v data:/d -e VERSION=2', 1), { hash: 'hash-2' })
+  await fixture.time.runFor(5000)
+  t.equal(fixture.engine.running.filter(({ id }) => !before.includes(id)).length, 1)
+})
 
 /** Makes the engine say that this volume is in the pool. */
 function putIntoPool({ engine }: AgentFixture, pooled: string): void {

@@ -248,6 +248,26 @@ t.test('an update does not stop a unit that is tied to a read-only disk', async 
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'the update goes on after the repair')
 })
 
+t.test('an update does not stop a member of a group on a read-only disk', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const deploy = (name: string, flags: string) =>
+    request(cluster, 'PUT', `/v1/units/${name}`, {
+      file: unitFile('Group=shop', { flags }),
+      desired: 'launched',
+      replace: true,
+    })
+  await deploy('db.service', '-v data:/data')
+  await deploy('web.service', '--env VERSION=1')
+  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'web.service')
+  const machine = cluster.machines.find(({ engine }) => engine.running.length > 0)!
+  const before = runningContainers([machine])
+  machine.engine.imageStore.isReadOnly = true
+  t.ok(await waitForConditions(cluster, machine, ['ReadonlyFilesystem=true']))
+  await deploy('web.service', '--env VERSION=2')
+  await cluster.runFor(20_000)
+  t.same(runningContainers([machine]), before)
+})
+
 t.test('a read-only state directory is a condition, also across a restart', async (t) => {
   const cluster = await startWithOneVoter(2)
   const machine = cluster.machines[1]!
