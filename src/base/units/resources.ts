@@ -56,6 +56,10 @@ export const hostPathsVolumeOf = (unit: string): string => `${unit}:paths`
 
 export const isHostPathsVolume = (volume: string): boolean => volume.endsWith(':paths')
 
+/** Names a volume or a host path in a message. */
+export const describeData = (data: string): string =>
+  data.startsWith('/') ? data : `volume ${data}`
+
 /** Names an entry of `Needs.volumes` in a message, after "its". */
 export const describeVolume = (volume: string): string =>
   isHostPathsVolume(volume) ? 'host path data' : `volume ${volume}`

@@ -1,6 +1,8 @@
 /** Turns the plan of a project into a deployment. `compose up` and the API's route for Compose files both use it. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { describeData } from '../../base/units/resources.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
+import { writtenDataOf } from '../units/written-data.ts'
 import type { LoadedProject } from './load.ts'
 import { deployedPlanOf } from './one-off.ts'
 import { isSameValue, type PlanOptions, type ProjectPlan, type ServicePlan } from './plan.ts'
@@ -137,16 +139,15 @@ function requireNoRenamedWriter(
   if (orphans.length === 0 || added.length === 0) return
   const writesOf = ({ name, file }: ServiceFile) => {
     const parsed = parseContainerUnit(`${project}-${name}@1.service`, file)
-    const volumes = parsed.ok && !parsed.spec.onlyReadsVolumes ? parsed.spec.needs.volumes : []
-    return (volumes ?? []).map((volume) => [volume, name] as const)
+    return parsed.ok ? writtenDataOf(parsed.spec).map((data) => [data, name] as const) : []
   }
   const oldWriters = new Map(orphans.flatMap(writesOf))
-  for (const [volume, name] of added.flatMap(writesOf)) {
-    const orphan = oldWriters.get(volume)
+  for (const [data, name] of added.flatMap(writesOf)) {
+    const orphan = oldWriters.get(data)
     if (orphan === undefined) continue
     throw new JangadaError(
       'JGD_USAGE',
-      `${orphan} is no longer in the file, and would write to volume ${volume} together with the new service ${name}`,
+      `${orphan} is no longer in the file, and would write to ${describeData(data)} together with the new service ${name}`,
       { hint: `add --remove-orphans, or put ${orphan} back into the file if both should run` },
     )
   }

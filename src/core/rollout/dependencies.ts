@@ -3,6 +3,7 @@
  * Source: `depends_on` in the Compose specification. `core/reconcile/start-conditions.ts` keeps the order on one
  * machine without a leader, as after a reboot.
  */
+import { describeData } from '../../base/units/resources.ts'
 import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { replicaNames, serviceOf } from '../../base/units/services.ts'
 import { type Rows, UnitTable } from '../../base/units/unit-table.ts'
@@ -158,19 +159,22 @@ export interface Sibling {
   readonly startConditions: readonly StartCondition[]
   /** It was asked to stop, and may still have a container. */
   readonly isStopping: boolean
-  /** If it was removed from the project: the volumes that it writes to. */
-  readonly abandonedVolumes?: readonly string[]
+  /** If it was removed from the project: the volumes and host paths that it writes to. */
+  readonly abandonedData?: readonly string[]
 }
 
-/** A renamed service must not write to its volume before the container with the old name has stopped. */
+/** A renamed service must not write to its data before the container with the old name has stopped. */
 export function removedWriterWait(
-  volumes: readonly string[],
+  written: readonly string[],
   siblings: readonly Sibling[],
 ): DependencyWait | undefined {
-  for (const { name, isStopping, abandonedVolumes = [] } of siblings) {
-    const volume = abandonedVolumes.find((each) => volumes.includes(each))
-    if (isStopping && volume !== undefined)
-      return { reason: `waits until ${name} has stopped using volume ${volume}`, needsUser: false }
+  for (const { name, isStopping, abandonedData = [] } of siblings) {
+    const data = abandonedData.find((each) => written.includes(each))
+    if (isStopping && data !== undefined)
+      return {
+        reason: `waits until ${name} has stopped using ${describeData(data)}`,
+        needsUser: false,
+      }
   }
   return undefined
 }

@@ -97,9 +97,9 @@ export class RolloutMemory {
   }
 
   #noteAnswer(question: Question, waitOf: DependencyWaitOf): void {
-    const [{ startConditions, isOrderedAcrossMachines, writtenVolumes }, purpose] = question
-    if (startConditions.length === 0 && writtenVolumes === undefined) return
-    const key = JSON.stringify([startConditions, isOrderedAcrossMachines, writtenVolumes, purpose])
+    const [{ startConditions, isOrderedAcrossMachines, writtenData }, purpose] = question
+    if (startConditions.length === 0 && writtenData === undefined) return
+    const key = JSON.stringify([startConditions, isOrderedAcrossMachines, writtenData, purpose])
     if (!this.#answers.has(key))
       this.#answers.set(key, { question, answer: answerTo(question, waitOf) })
   }

@@ -204,8 +204,8 @@ function dependencyWait(
 ): DependencyWait | undefined {
   if (service.record?.kind !== 'counted' && !rules.isOrderedAcrossMachines) return undefined
   const wait = dependencies.waitOf(rules, purpose)
-  if (wait !== undefined || purpose === 'serve' || rules.writtenVolumes === undefined) return wait
-  return removedWriterWait(rules.writtenVolumes, siblings())
+  if (wait !== undefined || purpose === 'serve' || rules.writtenData === undefined) return wait
+  return removedWriterWait(rules.writtenData, siblings())
 }
 
 function holdOf(input: StepInput, rules: RolloutRules): Hold | undefined {

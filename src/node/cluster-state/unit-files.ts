@@ -29,6 +29,7 @@ import { type RolloutRules } from '../../core/rollout/types.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { pinnableImageOf, registryImagesOf } from '../../core/units/pinnable-image.ts'
+import { writtenDataOf } from '../../core/units/written-data.ts'
 
 /** The facts in a unit's file that placement and the API need. */
 export interface UnitFile {
@@ -223,12 +224,13 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
   const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
   const hasHosts = (spec.overlay?.hosts ?? []).length > 0
+  const writtenData = writtenDataOf(spec)
   const isGrouped = placement.group !== undefined || placement.machineOf.length > 0
   return {
     update,
     startConditions,
     secrets,
-    ...(needs.volumes && !spec.onlyReadsVolumes && { writtenVolumes: needs.volumes }),
+    ...(writtenData.length > 0 && { writtenData }),
     isGlobal: placement.global,
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
     ...(hasStartHooks(spec) && { hasStartHooks: true }),

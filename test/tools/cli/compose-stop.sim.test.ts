@@ -116,25 +116,27 @@ t.test('"restart" replaces the dependencies first, with --timeout', async (t) =>
   t.equal(running().length, 3)
 })
 
-t.test('a renamed service starts only when its old name has left their volume', async (t) => {
-  const db = { image, stop_grace_period: '3s', volumes: ['data:/data'] }
-  const { cluster, compose, rewrite, running } = await startShop(t, '--spread', { db })
-  const writers = () =>
-    running().flatMap(({ service }) => (service === 'db' || service === 'pg' ? service : []))
-  const watch = async (command: string): Promise<readonly string[]> => {
-    t.has(await compose(`${command} --no-wait`), { code: 0 })
-    const seen = new Set<string>()
-    for (let ms = 0; ms < 14_000; ms += 100) {
-      seen.add(writers().join('+'))
-      await cluster.runFor(100)
+for (const source of ['data', '/srv/data']) {
+  t.test(`a renamed service starts only when its old name has left ${source}`, async (t) => {
+    const db = { image, stop_grace_period: '3s', volumes: [`${source}:/data`] }
+    const { cluster, compose, rewrite, running } = await startShop(t, '--spread', { db })
+    const writers = () =>
+      running().flatMap(({ service }) => (service === 'db' || service === 'pg' ? service : []))
+    const watch = async (command: string): Promise<readonly string[]> => {
+      t.has(await compose(`${command} --no-wait`), { code: 0 })
+      const seen = new Set<string>()
+      for (let ms = 0; ms < 14_000; ms += 100) {
+        seen.add(writers().join('+'))
+        await cluster.runFor(100)
+      }
+      return [...seen].filter(Boolean)
     }
-    return [...seen].filter(Boolean)
-  }
-  // `db` is the last of three services to stop.
-  rewrite({ pg: db })
-  t.same(await watch('up --remove-orphans'), ['db', 'pg'])
-  t.same(await watch('rollback'), ['pg', 'db'])
-})
+    // `db` is the last of three services to stop.
+    rewrite({ pg: db })
+    t.same(await watch('up --remove-orphans'), ['db', 'pg'])
+    t.same(await watch('rollback'), ['pg', 'db'])
+  })
+}
 
 t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)

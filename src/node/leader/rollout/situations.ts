@@ -94,8 +94,7 @@ export const readSiblings = (model: ClusterModel, project: string): readonly Sib
         name,
         startConditions: rules.flatMap((each) => each.startConditions),
         isStopping: desired !== 'launched' && (isPending || [...model.unitsOf(name)].some(runs)),
-        abandonedVolumes:
-          desired === 'removed' ? rules.flatMap((each) => each.writtenVolumes ?? []) : [],
+        abandonedData: desired === 'removed' ? rules.flatMap((each) => each.writtenData ?? []) : [],
       }
     })
 

@@ -178,6 +178,18 @@ t.test('a renamed service does not write to a volume beside its old name', async
   t.has(await compose('up --remove-orphans'), { code: 0 })
 })
 
+t.test('a renamed service does not write to a host path beside its old name', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  const mounting = (name: string, mount: string) =>
+    `${name}: {image: "db:1", volumes: ["${mount}"]}`
+  write(mounting('db', '/srv/db:/data'))
+  await compose('up')
+  write(mounting('pg', '/srv/db:/data'))
+  t.match(await compose('up'), { code: 2, err: /\/srv\/db[^]*next: .*--remove-orphans/ })
+  write(mounting('reader', '/srv/db:/data:ro'), mounting('other', '/srv/other:/data'))
+  t.has(await compose('up'), { code: 0 })
+})
+
 t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
