@@ -138,6 +138,19 @@ for (const source of ['data', '/srv/data']) {
   })
 }
 
+t.test('a renamed service stays on the machine that has its host path', async (t) => {
+  const db = { image, init: true, volumes: ['/srv/data:/data'] }
+  const { compose, rewrite, running } = await startShop(t, '--spread', { db })
+  const machineOf = (name: string) => running().find(({ service }) => service === name)?.machine.id
+  const owner = machineOf('db')
+  t.ok(owner)
+  for (const name of ['pg', 'store']) {
+    rewrite({ [name]: db })
+    t.has(await compose('up --remove-orphans'), { code: 0 })
+    t.equal(machineOf(name), owner, name)
+  }
+})
+
 t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)
   await compose('stop db web')

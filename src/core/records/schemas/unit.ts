@@ -224,7 +224,7 @@ export type LabelRule = Type.Static<typeof labelRuleSchema>
 /**
  * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
  * there. Units that use the volume are placed on no other machine. The record is written in the transaction
- * that places the unit. Only a move of the volume and `jangada volume forget` delete it.
+ * that places the unit, or that renames a service with host paths. Only a move of the volume and `jangada volume forget` delete it.
  */
 export const volumeSchema = Type.Object({
   v: version,

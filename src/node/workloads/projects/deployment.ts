@@ -79,6 +79,7 @@ import { patternsOfServices } from '../../../core/trust/token-limits.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
 import { claimHosts } from '../hosts.ts'
 import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
+import { inheritHostPaths } from './renames.ts'
 import { findRuleWarnings } from './network-warnings.ts'
 
 export interface Deployment {
@@ -152,6 +153,9 @@ export async function decideDeployment(
   const dropped = current.deployed.filter(
     (old) => !decisions.some(({ key }) => key === serviceNameOf(project, old)),
   )
+  const added = files.filter(
+    ({ service }) => !current.deployed.some(({ name }) => name === service.name),
+  )
   const removals = dropped.map((each) => decideRequest(project, current, each, 'removed'))
   const all = [...decisions, ...removals]
   // A refusal of an automatic rollback would leave the failed revision in place.
@@ -181,8 +185,9 @@ export async function decideDeployment(
   const own = { compare: [], then: [...putRevisions(project, current, specs), record] }
   const value = { ...response, number: entry.number }
   const kept = secretsOfRevisions(history)
+  const hostPaths = await inheritHostPaths(context, project, dropped, added)
   return withDeletions(
-    combine(context, project, current, value, all, [own, claims, ...schedules]),
+    combine(context, project, current, value, all, [own, claims, hostPaths, ...schedules]),
     await findUnusedSecrets(context, project, kept),
   )
 }
