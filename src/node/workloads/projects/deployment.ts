@@ -79,7 +79,7 @@ import { patternsOfServices } from '../../../core/trust/token-limits.ts'
 import { proxyProject } from '../../../base/network/proxy.ts'
 import { claimHosts } from '../hosts.ts'
 import { secretsAndLoginsOf } from '../../../base/network/logins.ts'
-import { inheritHostPaths } from './renames.ts'
+import { checkSecondWriters, inheritHostPaths } from './renames.ts'
 import { findRuleWarnings } from './network-warnings.ts'
 
 export interface Deployment {
@@ -165,7 +165,11 @@ export async function decideDeployment(
       await requireUsableLogins(context, context.permissions, { ...spec, project })
   }
   const interruptions = await checkInterruptions(context, deployment, specs, all)
-  const warnings = [...interruptions, ...(await findRuleWarnings(context.store, project, files))]
+  const warnings = [
+    ...interruptions,
+    ...(await checkSecondWriters(context, deployment, added)),
+    ...(await findRuleWarnings(context.store, project, files)),
+  ]
   const response = {
     number: current.number,
     services: all.map(changeOf),

@@ -1,15 +1,28 @@
 /** Protects the data of a service or a project that a deployment renames. To the cluster, the new name is a new service. */
+import { JangadaError } from '../../../base/errors.ts'
+import { externalVolumeLabel } from '../../../base/units/container-spec.ts'
 import { firstUnitOf, serviceNameOf } from '../../../base/units/projects.ts'
-import { hostPathsVolumeOf, isHostPathsVolume } from '../../../base/units/resources.ts'
+import {
+  describeData,
+  hostPathsVolumeOf,
+  isHostPathsVolume,
+} from '../../../base/units/resources.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
 import type { DeployedService } from '../../../core/records/schemas/project.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { tiedPathsOf } from '../../../core/units/sections/host-paths.ts'
-import { writtenPathsOf } from '../../../core/units/written-data.ts'
+import {
+  writtenDataOf,
+  writtenPathsOf,
+  writtenVolumesOf,
+} from '../../../core/units/written-data.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type StoreContext, timeSlicedReader } from '../../cluster-state/record-access.ts'
-import type { ServiceFile } from './deployed-files.ts'
+import type { Restoration } from '../history.ts'
+import type { Permissions } from '../permissions.ts'
+import type { DeploymentWarning } from '../types.ts'
+import { readOtherProjects, type ServiceFile } from './deployed-files.ts'
 import { readSpecs } from './project-state.ts'
 import type { Writes } from './schedules.ts'
 
@@ -50,4 +63,47 @@ export async function inheritHostPaths(
     }
   }
   return { compare: [], then }
+}
+
+/**
+ * A second project from the same file would run each service twice on data with a fixed name. Rejects with JGD_CONFLICT for
+ * a volume that the project declares as its own. An external volume or a host path may be shared on purpose, so it gets a
+ * warning. So does an automatic rollback: a refusal would leave the failed revision in place.
+ */
+export async function checkSecondWriters(
+  context: StoreContext & { readonly permissions: Permissions },
+  { project, restores }: { readonly project: string; readonly restores?: Restoration },
+  added: readonly ServiceFile[],
+): Promise<readonly DeploymentWarning[]> {
+  const writers = added.filter(({ spec }) => writtenDataOf(spec).length > 0)
+  if (writers.length === 0) return []
+  const warnings: DeploymentWarning[] = []
+  for (const other of await readOtherProjects(context, project)) {
+    const isNamed = context.permissions.limits === undefined
+    const owner = isNamed ? `the project ${other.name}` : 'another project'
+    const hint = `if you have renamed the project, run "jangada compose -p ${isNamed ? other.name : 'OLD'} down"`
+    for (const { service, spec } of writers) {
+      const twin = other.files.find((each) => each.service.name === service.name)
+      const theirs = twin === undefined ? [] : writtenDataOf(twin.spec)
+      const common = writtenDataOf(spec).filter((each) => theirs.includes(each))
+      const own = writtenVolumesOf(spec).find(
+        (each) => common.includes(each) && !service.file.includes(`${externalVolumeLabel(each)}=`),
+      )
+      const data = own ?? common[0]
+      if (data === undefined) continue
+      const reason = `the service ${service.name} of ${owner} writes to ${describeData(data)} too`
+      if (own !== undefined && restores?.failure === undefined) {
+        throw new JangadaError('JGD_CONFLICT', reason, {
+          hint: `${hint} first. Otherwise give the volume another name, or "external: true" if both should write to it`,
+        })
+      }
+      warnings.push({
+        service: service.name,
+        file: spec.name,
+        line: 0,
+        reason: `${reason}; ${hint}`,
+      })
+    }
+  }
+  return warnings
 }

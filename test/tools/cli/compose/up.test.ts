@@ -190,6 +190,28 @@ t.test('a renamed service does not write to a host path beside its old name', as
   t.has(await compose('up'), { code: 0 })
 })
 
+t.test('a renamed project does not write to a volume beside its old name', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  const mounting = (name: string, keys = '') =>
+    write(
+      `${name}: {image: "db:1", volumes: ["data:/d"]}`,
+      `\nvolumes: {data: {name: fixed${keys}}}`,
+    )
+  mounting('db')
+  await compose('up')
+  t.match(await compose('-p store up'), { code: 1, err: /fixed[^]*next: .*-p shop down/ })
+  t.notMatch((await compose('ls')).out, 'store')
+  mounting('db', ', external: true')
+  t.match(await compose('-p blog up'), { code: 0, err: /warning: .*shop.*fixed/ })
+  t.notMatch(
+    (await compose('-p blog up')).err,
+    /warning: .*shop/,
+    'only a new service gets the warning',
+  )
+  mounting('other')
+  t.has(await compose('-p wiki up'), { code: 0 }, 'different services may share a volume')
+})
+
 t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
