@@ -151,6 +151,25 @@ t.test('a renamed service stays on the machine that has its host path', async (t
   }
 })
 
+/** The run of `dump` has not ended when the service becomes `export`. */
+async function renameSchedule(t: Test) {
+  const dump = { image, init: true, 'x-schedule': { cron: '*/5 * * * * *', attempts: 1 } }
+  const shop = await startShop(t, '--no-spread', { dump })
+  await shop.cluster.runFor(8000)
+  shop.rewrite({ export: dump })
+  t.has(await shop.compose('up --remove-orphans'), { code: 0 })
+  await shop.cluster.runFor(12_000)
+  return { ...shop, runningServices: () => shop.running().map(({ service }) => service) }
+}
+
+t.test('a renamed schedule starts no run until that of its old name has ended', async (t) => {
+  const { cluster, running, runningServices } = await renameSchedule(t)
+  t.same(runningServices(), ['dump'])
+  for (const { machine, id } of running()) machine.engine.killContainer(id)
+  await cluster.runFor(12_000)
+  t.same(runningServices(), ['export'])
+})
+
 t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)
   await compose('stop db web')

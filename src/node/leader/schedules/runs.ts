@@ -8,7 +8,12 @@ import { cutText } from '../../../base/text/text.ts'
 import { clockErrorMsMax } from '../../../core/conditions/clock-in-sync.ts'
 import type { EventKindIn } from '../../../core/records/event-kinds.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import { jobStatuses, scheduleStatuses } from '../../../core/records/keyspace.ts'
+import {
+  jobs as jobRecords,
+  jobStatuses,
+  schedules,
+  scheduleStatuses,
+} from '../../../core/records/keyspace.ts'
 import { prefixEnd } from '../../../core/records/record.ts'
 import type {
   ScheduledRun,
@@ -18,8 +23,14 @@ import type {
 import type { Due } from '../../../core/schedules/due.ts'
 import { type EarlierJob, findOverlap, outdatedJobs } from '../../../core/schedules/earlier-jobs.ts'
 import type { Operation } from '../../../core/store/types.ts'
-import { listAll } from '../../cluster-state/follow.ts'
-import type { Decision, RecordReader } from '../../cluster-state/record-access.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { listAll, listRecords } from '../../cluster-state/follow.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  type RecordReader,
+  timeSlicedReader,
+} from '../../cluster-state/record-access.ts'
 import { type DecisionContext, decideStart } from '../../workloads/jobs/decisions.ts'
 import type { MemberStore } from '../../replica/store/member-store.ts'
 import {
@@ -30,6 +41,7 @@ import {
 
 interface RunContext extends DecisionContext {
   readonly store: DecisionContext['store'] & Pick<MemberStore, 'gate'>
+  readonly clock: Clock
 }
 
 /** `earlier`: the schedule's existing jobs, oldest first. The decision's value is the new status. */
@@ -41,8 +53,7 @@ export async function decideDue(
 ): Promise<Decision<ScheduleStatusRecord>> {
   const { name, settings } = found.schedule.value
   const before = found.status?.value
-  const run =
-    due.runMs === undefined ? undefined : await decideRun(context, found.schedule.value, due.runMs)
+  const run = due.runMs === undefined ? undefined : await decideRun(context, found, due.runMs)
   const missed =
     due.missed &&
     ({ scheduledMs: due.missed.lastMs, outcome: 'missed', reason: missedReason } as const)
@@ -96,9 +107,10 @@ const refusalCodes = new Set(['JGD_CONFLICT', 'JGD_TOO_MANY', 'JGD_STORE_FULL'])
 
 async function decideRun(
   context: RunContext,
-  { name, settings, spec, permissions, project }: ScheduleRecord,
+  found: FoundSchedule,
   scheduledMs: number,
 ): Promise<Decision<ScheduledRun>> {
+  const { name, settings, spec, permissions, project } = found.schedule.value
   const withoutJob = (outcome: 'skipped' | 'failed', reason: string): Decision<ScheduledRun> => {
     const verb = outcome === 'skipped' ? 'has skipped' : 'could not start'
     const message = `${verb} the run of ${utcText(scheduledMs)}, because ${reason}`
@@ -109,7 +121,10 @@ async function decideRun(
       then: [putScheduleEvent(context, { name, atMs: scheduledMs }, event)],
     }
   }
-  const overlap = findOverlap(settings, await readJobStates(context.store, name))
+  const overlap = findOverlap(settings, [
+    ...(await readJobStates(context.store, name)),
+    ...(await readPredecessorJobs(context, found)),
+  ])
   if (overlap !== undefined) return withoutJob('skipped', overlap)
   try {
     const job = { name: scheduledJobName(name, scheduledMs), spec, permissions, schedule: name }
@@ -135,6 +150,26 @@ async function readJobStates(store: RecordReader, schedule: string): Promise<Ear
   return items
     .filter((item) => isJobOfSchedule(jobStatuses.partsOf(item.key)[0], schedule))
     .flatMap((item) => jobStatuses.read(item)?.value ?? [])
+}
+
+/**
+ * A new schedule of a project may be a renamed one. So until its first job, the jobs of the project's removed schedules
+ * count as its own.
+ */
+async function readPredecessorJobs(
+  context: RunContext,
+  { schedule, status }: FoundSchedule,
+): Promise<EarlierJob[]> {
+  const { project } = schedule.value
+  if (project === undefined || (status?.value.jobs ?? []).length > 0) return []
+  const found: EarlierJob[] = []
+  for (const { value: job } of await listRecords(timeSlicedReader(context), jobRecords, 'local')) {
+    if (job.project !== project || job.schedule === undefined) continue
+    if ((await readLocalRecord(context.store, schedules, job.schedule)) !== undefined) continue
+    const stored = await readLocalRecord(context.store, jobStatuses, job.name)
+    if (stored !== undefined) found.push(stored.value)
+  }
+  return found
 }
 
 /** The events about missed runs, and about a clock that has gone back. */
