@@ -170,6 +170,15 @@ t.test('a renamed schedule starts no run until that of its old name has ended', 
   t.same(runningServices(), ['export'])
 })
 
+t.test('"down" also removes the job of a schedule that has left the file', async (t) => {
+  const { cluster, compose, runningServices } = await renameSchedule(t)
+  const { code, text } = await compose('down')
+  t.equal(code, 0)
+  t.notMatch(text, 'job stop', 'it does not advise to stop a removed job')
+  await cluster.runFor(5000)
+  t.same(runningServices(), [])
+})
+
 t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)
   await compose('stop db web')

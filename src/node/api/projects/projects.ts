@@ -406,8 +406,8 @@ async function removeProject(
   }: { readonly stopGraceMs?: number; readonly removeOrphans?: boolean },
 ): Promise<DeploymentResponse> {
   const { store } = context
-  const { stored, records, deployed } = await readProject(store, project)
-  await removeScheduledJobs(context, project, deployed)
+  const { stored, records } = await readProject(store, project)
+  await removeScheduledJobs(context, project)
   // `compose run` works without a deployed project.
   const removals = await commitTogether(context, [
     ...(removeOrphans ? await oneOffRemovals(context, project, request.stopGraceMs) : []),

@@ -137,15 +137,10 @@ export async function decideScheduleRequest(
   return writes
 }
 
-/** Stops and removes the jobs of the services' schedules. They would otherwise keep the project's secrets and alerts. */
-export async function removeScheduledJobs(
-  context: StoreContext,
-  project: string,
-  services: readonly DeployedService[],
-): Promise<void> {
-  const names = services.map(({ name }) => scheduleOfService(project, name))
+/** Stops and removes the jobs of the project's schedules, also of removed ones. They would otherwise keep the project's secrets and alerts. */
+export async function removeScheduledJobs(context: StoreContext, project: string): Promise<void> {
   for (const { value } of await listRecords(timeSlicedReader(context), jobs, 'local')) {
-    if (value.project !== project || !names.includes(value.schedule ?? '')) continue
+    if (value.project !== project) continue
     await commitAndAwaitApplied(context.store, async () =>
       decideRemove(context, await findJob(context.store, value.name)),
     ).catch((error: unknown) => {

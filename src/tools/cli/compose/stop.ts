@@ -1,5 +1,6 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
 import { isOnLostMachine } from '../../../base/units/run.ts'
+import { isScheduledJobName } from '../../../base/units/schedules.ts'
 import type { DeploymentResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -98,6 +99,8 @@ function reportOthers(
     environment.stderr(`${containerNameOf(name)}: ${text}\n`)
   }
   for (const job of new Set(own.flatMap((file) => file.job ?? []))) {
+    // The jobs of schedules are removed with the project.
+    if (isScheduledJobName(job)) continue
     environment.stderr(`the job ${job} keeps running. To stop it: jangada job stop ${job}\n`)
   }
 }
