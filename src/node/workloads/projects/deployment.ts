@@ -67,7 +67,7 @@ import {
   readSpecs,
   unknownProjectError,
 } from './project-state.ts'
-import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
+import type { DeploymentResponse, DeploymentWarning, ServiceChange, ServiceSpec } from '../types.ts'
 import { decideScheduleRequest, decideSchedules, type Writes } from './schedules.ts'
 import { findUnusedSecrets, secretsOfRevisions, withDeletions } from './secrets.ts'
 import { type DeployedFile, type ServiceFile, toDeployedFile } from './deployed-files.ts'
@@ -153,23 +153,10 @@ export async function decideDeployment(
   const dropped = current.deployed.filter(
     (old) => !decisions.some(({ key }) => key === serviceNameOf(project, old)),
   )
-  const added = files.filter(
-    ({ service }) => !current.deployed.some(({ name }) => name === service.name),
-  )
+  const added = files.filter((each) => isAdded(current, each))
   const removals = dropped.map((each) => decideRequest(project, current, each, 'removed'))
   const all = [...decisions, ...removals]
-  // A refusal of an automatic rollback would leave the failed revision in place.
-  if (!restores?.failure) {
-    await requireSpaceForReplicas(context, sumOf(all, addedReplicas))
-    for (const { spec } of files)
-      await requireUsableLogins(context, context.permissions, { ...spec, project })
-  }
-  const interruptions = await checkInterruptions(context, deployment, specs, all)
-  const warnings = [
-    ...interruptions,
-    ...(await checkSecondWriters(context, deployment, added)),
-    ...(await findRuleWarnings(context.store, project, files)),
-  ]
+  const warnings = await checkChanges(context, deployment, { specs, files, added, all })
   const response = {
     number: current.number,
     services: all.map(changeOf),
@@ -194,6 +181,36 @@ export async function decideDeployment(
     combine(context, project, current, value, all, [own, claims, hostPaths, ...schedules]),
     await findUnusedSecrets(context, project, kept),
   )
+}
+
+const isAdded = ({ deployed }: ProjectState, { service }: ServiceFile): boolean =>
+  !deployed.some(({ name }) => name === service.name)
+
+/** Resolves with the warnings. Rejects like `checkInterruptions` and `checkSecondWriters`. */
+async function checkChanges(
+  context: ProjectContext,
+  deployment: Deployment,
+  changes: {
+    readonly specs: readonly ServiceSpec[]
+    readonly files: readonly ServiceFile[]
+    readonly added: readonly ServiceFile[]
+    readonly all: readonly ServiceDecision[]
+  },
+): Promise<DeploymentWarning[]> {
+  const { project, restores } = deployment
+  const { specs, files, added, all } = changes
+  // A refusal of an automatic rollback would leave the failed revision in place.
+  if (!restores?.failure) {
+    await requireSpaceForReplicas(context, sumOf(all, addedReplicas))
+    for (const { spec } of files)
+      await requireUsableLogins(context, context.permissions, { ...spec, project })
+  }
+  const interruptions = await checkInterruptions(context, deployment, specs, all)
+  return [
+    ...interruptions,
+    ...(await checkSecondWriters(context, deployment, added)),
+    ...(await findRuleWarnings(context.store, project, files)),
+  ]
 }
 
 /** The three lists have the same order. A schedule is paused while its service is stopped. */
