@@ -204,7 +204,7 @@ function readSpec(
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
     ...policy,
     ...(run.volumeLabels && { volumeLabels: run.volumeLabels }),
-    ...(run.onlyReadsVolumes && { onlyReadsVolumes: true }),
+    ...(run.readOnlyVolumes.length > 0 && { readOnlyVolumes: run.readOnlyVolumes }),
     ...readOtherData({ ...run, perMachineVolumes: check.perMachineVolumes }, untied),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],

@@ -277,8 +277,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly otherData?: readonly OtherData[]
   /** Applies to all volumes in `needs`, and to those that must stay with them. */
   readonly volumePolicy?: VolumePolicy
-  /** All named volumes in `needs` are mounted read-only. */
-  readonly onlyReadsVolumes?: true
+  /** The named volumes that are mounted read-only. */
+  readonly readOnlyVolumes?: readonly string[]
   readonly volumeLabels?: VolumeLabels
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]

@@ -9,8 +9,17 @@ export const writtenPathsOf = ({ otherData = [] }: ContainerUnitSpec): readonly 
     each.reason === 'host-path' && each.path !== unknownPath ? each.path : [],
   )
 
-export const writtenVolumesOf = (spec: ContainerUnitSpec): readonly string[] =>
-  spec.onlyReadsVolumes ? [] : (spec.needs.volumes ?? []).filter((each) => !isHostPathsVolume(each))
+export const writtenVolumesOf = ({
+  needs,
+  readOnlyVolumes = [],
+}: ContainerUnitSpec): readonly string[] =>
+  (needs.volumes ?? []).filter(
+    (each) => !isHostPathsVolume(each) && !readOnlyVolumes.includes(each),
+  )
+
+/** Whether the unit has named volumes, and writes to none of them. */
+export const onlyReadsVolumes = (spec: ContainerUnitSpec): boolean =>
+  spec.readOnlyVolumes !== undefined && writtenVolumesOf(spec).length === 0
 
 /** Volumes and host paths in one list. Only a path begins with `/`. */
 export const writtenDataOf = (spec: ContainerUnitSpec): readonly string[] => [

@@ -29,7 +29,7 @@ import { type RolloutRules } from '../../core/rollout/types.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { pinnableImageOf, registryImagesOf } from '../../core/units/pinnable-image.ts'
-import { writtenDataOf } from '../../core/units/written-data.ts'
+import { onlyReadsVolumes, writtenDataOf } from '../../core/units/written-data.ts'
 
 /** The facts in a unit's file that placement and the API need. */
 export interface UnitFile {
@@ -196,7 +196,7 @@ export function toUnitFile(parsed: ParseResult): UnitFile {
     ...(otherData && { otherData }),
     ...(volumePolicy && { volumePolicy }),
     ...(parsed.spec.volumeLabels && { volumeLabels: parsed.spec.volumeLabels }),
-    ...(parsed.spec.onlyReadsVolumes && { onlyReadsVolumes: true }),
+    ...(onlyReadsVolumes(parsed.spec) && { onlyReadsVolumes: true }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
     ...(parsed.spec.autoRemoves && { autoRemoves: true }),
@@ -224,7 +224,8 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
   const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
   const hasHosts = (spec.overlay?.hosts ?? []).length > 0
-  const writtenData = writtenDataOf(spec)
+  // A global unit would wait on all machines for the slowest one. So only each machine's agent keeps its order.
+  const writtenData = placement.global ? [] : writtenDataOf(spec)
   const isGrouped = placement.group !== undefined || placement.machineOf.length > 0
   return {
     update,

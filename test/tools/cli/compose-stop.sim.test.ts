@@ -138,6 +138,16 @@ for (const source of ['data', '/srv/data']) {
   })
 }
 
+t.test('a renamed global service does not wait for a slow machine elsewhere', async (t) => {
+  const db = { image, init: true, deploy: { mode: 'global' }, volumes: ['data:/data'] }
+  const { cluster, compose, rewrite, running } = await startShop(t, '--spread', { db })
+  cluster.machines[2]!.engine.hang()
+  rewrite({ pg: db })
+  await compose('up --remove-orphans --no-wait')
+  await cluster.runFor(20_000)
+  t.equal(running().filter(({ service }) => service === 'pg').length, 2)
+})
+
 t.test('a renamed service stays on the machine that has its host path', async (t) => {
   const db = { image, init: true, volumes: ['/srv/data:/data'] }
   const { compose, rewrite, running } = await startShop(t, '--spread', { db })

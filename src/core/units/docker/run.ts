@@ -27,7 +27,7 @@ import {
   isVolumeName,
   localVolumesOf,
   normalizeTarget,
-  onlyReadsVolumes,
+  readOnlyVolumesOf,
   volumeLabelsOf,
   volumesMax,
 } from './volumes.ts'
@@ -54,8 +54,8 @@ export interface RunLine {
   /** See `writableDataPathsOf`. A part of a path that depends on the machine is `…`. */
   readonly dataPaths: readonly string[]
   readonly driverVolumes: readonly string[]
-  /** False if the machine may add mounts that are not known yet. */
-  readonly onlyReadsVolumes: boolean
+  /** Empty if the machine may add mounts that are not known yet. */
+  readonly readOnlyVolumes: readonly string[]
   readonly volumeLabels: VolumeLabels | undefined
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
@@ -117,8 +117,8 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     dataPaths: writableDataPathsOf(draft.hostConfig),
     driverVolumes: driverVolumesOf(draft.hostConfig),
     volumeLabels: volumeLabelsOf(draft.hostConfig),
-    onlyReadsVolumes:
-      rest !== undefined && !reader.isIncomplete && onlyReadsVolumes(draft.hostConfig),
+    readOnlyVolumes:
+      rest === undefined || reader.isIncomplete ? [] : readOnlyVolumesOf(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,
     shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,

@@ -36,16 +36,16 @@ export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostCo
   return [...new Set([...fromBinds, ...fromMounts])].toSorted()
 }
 
-/** Whether the container has volumes of `localVolumesOf`, and can write to none of them. */
-export function onlyReadsVolumes(config: HostConfig): boolean {
+/** The volumes of `localVolumesOf` to which the container cannot write. */
+export function readOnlyVolumesOf(config: HostConfig): string[] {
   const { Binds = [], Mounts = [], VolumesFrom = [], Privileged } = config
-  if (Privileged === true || VolumesFrom.length > 0) return false
+  if (Privileged === true || VolumesFrom.length > 0) return []
   const writable = localVolumesOf({
     ...config,
     Binds: Binds.filter((bind) => bind.split(':')[2]?.split(',').includes('ro') !== true),
     Mounts: Mounts.filter(({ ReadOnly }) => ReadOnly !== true),
   })
-  return writable.length === 0 && localVolumesOf(config).length > 0
+  return localVolumesOf(config).filter((name) => !writable.includes(name))
 }
 
 const isLocal = (driver: string): boolean => driver === '' || driver === 'local'

@@ -9,6 +9,7 @@ import { serviceOf } from '../../../base/units/services.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
 import type { DesiredUnit } from '../../../core/reconcile/types.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
+import { writtenVolumesOf } from '../../../core/units/written-data.ts'
 import { StartNotAllowed } from '../fence.ts'
 
 export interface PredecessorsOptions {
@@ -37,9 +38,10 @@ export class Predecessors {
   }
 
   /** Throws `StartNotAllowed` while a unit that must stop still runs with a volume that is new to the service of `spec`. */
-  requireNone({ name, needs: { volumes }, onlyReadsVolumes }: ContainerUnitSpec): void {
-    if (volumes === undefined || onlyReadsVolumes === true) return
-    const used = this.#used.get(serviceOf(name))
+  requireNone(spec: ContainerUnitSpec): void {
+    const volumes = writtenVolumesOf(spec)
+    if (volumes.length === 0) return
+    const used = this.#used.get(serviceOf(spec.name))
     for (const { unit, volume, isRunning } of this.#mounts()) {
       const isNew = volumes.includes(volume) && used?.has(volume) !== true
       if (isNew && isRunning && this.#mustStop(unit))

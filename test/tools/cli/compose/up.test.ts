@@ -164,15 +164,15 @@ t.test('a service that is no longer in the file runs until the user removes it',
 
 t.test('a renamed service does not write to a volume beside its old name', async (t) => {
   const { write, compose } = await setUpShop(t)
-  const mounting = (name: string, mode = 'rw') =>
-    `${name}: {image: "db:1", volumes: ["data:/data:${mode}"]}`
+  const mounting = (name: string) => `${name}: {image: "db:1", volumes: ["data:/data"]}`
   const volumes = '\nvolumes: {data: {}}'
   write(mounting('db'), volumes)
   await compose('up')
   write(mounting('pg'), volumes)
   t.match(await compose('up'), { code: 2, err: /shop_data[^]*next: .*--remove-orphans/ })
   t.notMatch((await compose('ps')).out, 'pg-1')
-  write(mounting('reader', 'ro'), volumes)
+  const reader = 'reader: {image: "db:1", volumes: ["data:/data:ro", "out:/out"]}'
+  write(reader, '\nvolumes: {data: {}, out: {}}')
   t.has(await compose('up'), { code: 0 }, 'a reader does no harm')
   write(mounting('pg'), volumes)
   t.has(await compose('up --remove-orphans'), { code: 0 })
