@@ -747,6 +747,16 @@ t.test('a pull that fails on a full disk pauses the update, and rolls nothing ba
   t.equal(fewestHealthy(), 3)
 })
 
+const failOnFullDisk = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
+
+t.test('a replica without a restart policy leaves a machine that cannot start it', async (t) => {
+  const deploy = { ...pauses, restart_policy: { condition: 'none' } }
+  const { cluster, up, healthyVersions } = await startShop(t, deploy, '--spread')
+  cluster.machines[1]!.engine.create = failOnFullDisk
+  await up(web('v2', deploy), '--spread --no-wait')
+  t.ok(await cluster.runUntil(() => healthyVersions().join() === 'v2,v2,v2', 60_000))
+})
+
 for (const step of ['store its files', 'get its image', 'create its container'] as const) {
   t.test(`a replica leaves a machine that cannot ${step}`, async (t) => {
     const { cluster, directory, up, healthyVersions } = await startShop(t, pauses, '--spread')
