@@ -25,8 +25,17 @@ export type Condition =
   | { readonly kind: 'exited' | 'completed' }
   /** `crashing`: the container has ended, and its machine starts it again. */
   | { readonly kind: 'crashing' | 'unplaced'; readonly reason: string }
-  /** `isMachineFault`: the failure says nothing about the file. */
-  | { readonly kind: 'failed'; readonly reason: string; readonly isMachineFault?: boolean }
+  | {
+      readonly kind: 'failed'
+      readonly reason: string
+      /** The failure says nothing about the file. */
+      readonly isMachineFault?: boolean
+      /**
+       * Only for a fault of the first machine that fails the unit. `retrying`: its agent still tries. `leaving`: it has
+       * asked for another machine.
+       */
+      readonly firstMachine?: 'retrying' | 'leaving'
+    }
   /** `isRunning`: only the first health check is missing. */
   | {
       readonly kind: 'starting'
@@ -57,13 +66,14 @@ export function conditionOf(facts: Facts): Condition {
   if (ended !== undefined)
     return ended.exit.isFailure ? { kind: 'failed', reason: ended.message } : { kind: 'completed' }
   if (facts.failure !== undefined) return { kind: 'failed', reason: facts.failure }
+  const failedPlacements = crash?.hash === hash ? crash.failures.length : 0
   const [best] = copies
     .filter(({ placement }) => placement?.displaced !== true)
     .map(({ placement, state }) =>
       placement?.desired === 'launched' &&
       state?.hash === hash &&
       !isOfEarlierLaunch(state, placement)
-        ? ofState(state)
+        ? ofState(state, failedPlacements === 0)
         : starting,
     )
     .toSorted((a, b) => bestFirst.indexOf(a.kind) - bestFirst.indexOf(b.kind))
@@ -72,14 +82,24 @@ export function conditionOf(facts: Facts): Condition {
     return { kind: 'starting', reason: lockedVolumeMessage(lockedVolume) }
   if (isOnLostMachine) return { kind: 'unplaced', reason: 'its machine is lost' }
   if (crash?.hash !== hash) return { kind: 'unplaced', reason: 'no machine can run it now' }
-  return { kind: 'failed', reason: crash.message, isMachineFault: crash.isMachineFault === true }
+  const isMachineFault = crash.isMachineFault === true
+  return {
+    kind: 'failed',
+    reason: crash.message,
+    isMachineFault,
+    ...(isMachineFault && failedPlacements === 1 && { firstMachine: 'leaving' }),
+  }
 }
 
 const starting = { kind: 'starting', reason: 'it is starting' } as const
 
-function ofState(state: UnitStateRecord): Condition {
+function ofState(state: UnitStateRecord, isFirstMachine: boolean): Condition {
   const { run, message: reason, restarts } = state
-  if (startFaultOf(state) === 'machine') return { kind: 'failed', reason, isMachineFault: true }
+  if (startFaultOf(state) === 'machine') {
+    const failed = { kind: 'failed', reason, isMachineFault: true } as const
+    if (!isFirstMachine || !waitsForRestart(state)) return failed
+    return { ...failed, firstMachine: state.crashLoop === undefined ? 'retrying' : 'leaving' }
+  }
   const health = checkResultOf(state)
   const cannotRun =
     state.fileError === 'error' || hasFailedPull(state) || state.updateFault !== undefined

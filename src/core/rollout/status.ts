@@ -18,6 +18,8 @@ type Wait = NonNullable<ServiceStatus['waitsFor']>
 
 /** How long a problem must last before the status reports it. The scheduler places a unit within milliseconds. */
 const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000, operator: 2000 } as const
+/** Covers the first pause of a crash loop. The leader does not move every unit that asks for it. */
+const leaveMs = 15_000
 /** The store does not record the end of every unit, for example of a host unit. An exit counts after this time anyway. */
 const exitMs = 5000
 const reasonMax = 1024
@@ -284,13 +286,23 @@ export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait 
   // A container that fails again and again runs now and then. Its failure stands until it has settled.
   if (isSame && earlier.kind === 'failure' && change === undefined && condition.kind !== 'failed')
     return { ...earlier, isProblem: true }
+  const isReported = isSame && earlier.kind === kind
+  if (cause.isMachineFault && !isReported && isAboutToMove(replica, input)) {
+    const move = { kind: 'start', reason: cause.reason, needsUser: false } as const
+    return { ...waitFor(replica, move), isProblem: false }
+  }
   const wait = waitFor(replica, cause)
   if (kind === 'start' || !needsUser) return { ...wait, isProblem: false }
   // The time starts again after a client's request, because the agent may not have seen the request yet.
   const fact = `${kind} ${machine} ${pointer.hash} ${input.service.observed}`
-  const isProblem =
-    (isSame && earlier.kind === kind) || input.watch.hasLasted(fact, problemMs[kind])
-  return { ...wait, isProblem }
+  return { ...wait, isProblem: isReported || input.watch.hasLasted(fact, problemMs[kind]) }
+}
+
+/** Whether another machine is about to try a replica that its first machine cannot start. */
+function isAboutToMove({ condition, rules }: Replica, { watch }: JudgeInput): boolean {
+  if (condition.kind !== 'failed' || rules.mayChangeMachine !== true) return false
+  if (condition.firstMachine === 'leaving') return !watch.hasLasted('leaving', leaveMs)
+  return condition.firstMachine === 'retrying'
 }
 
 interface Cause extends DependencyWait, Pick<Wait, 'isMachineFault'> {

@@ -16,6 +16,8 @@ export interface RolloutRules {
   /** `OrderScope=cluster`. */
   readonly isOrderedAcrossMachines: boolean
   readonly isGlobal: boolean
+  /** Neither a rule, a volume nor a group ties the unit to its machine. */
+  readonly mayChangeMachine?: boolean
   /** The unit has pre-start or post-start hooks. */
   readonly hasStartHooks?: boolean
   /** The unit has a host name, and a higher share of 5xx fails its update. */

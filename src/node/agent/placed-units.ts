@@ -22,6 +22,7 @@ import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { type RangeCopy, follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
+import { isTiedToMachine } from '../cluster-state/unit-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { requiredNetworks } from './resources/networks.ts'
 import { readPinnedImage, readUnit } from '../cluster-state/units.ts'
@@ -335,10 +336,5 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
 })
 
 /** Whether the leader leaves the unit on a machine that cannot start it. */
-export const staysOnItsMachine = ({ placement, needs }: ContainerUnitSpec): boolean =>
-  placement.global ||
-  placement.machineId !== undefined ||
-  placement.group !== undefined ||
-  placement.machineOf.length > 0 ||
-  placement.fencing === 'stop' ||
-  (needs.volumes ?? []).length > 0
+export const staysOnItsMachine = (spec: ContainerUnitSpec): boolean =>
+  isTiedToMachine(spec) || spec.placement.fencing === 'stop'

@@ -220,6 +220,9 @@ const noRollout: RolloutRules = {
   groupPlacement: undefined,
 }
 
+export const isTiedToMachine = ({ placement, needs }: ContainerUnitSpec): boolean =>
+  placement.global || placement.machineId !== undefined || (needs.volumes ?? []).length > 0
+
 function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
   const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
@@ -233,6 +236,7 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
     secrets,
     ...(writtenData.length > 0 && { writtenData }),
     isGlobal: placement.global,
+    ...(!isGrouped && !isTiedToMachine(spec) && { mayChangeMachine: true }),
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
     ...(hasStartHooks(spec) && { hasStartHooks: true }),
     ...(hasHosts && update?.ignoresErrorRate !== true && { comparesErrorRates: true }),

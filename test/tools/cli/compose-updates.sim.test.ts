@@ -757,6 +757,17 @@ t.test('a replica without a restart policy leaves a machine that cannot start it
   t.ok(await cluster.runUntil(() => healthyVersions().join() === 'v2,v2,v2', 60_000))
 })
 
+t.test('up waits while a replica leaves a full machine, but not if all are full', async (t) => {
+  const deploy = { ...pauses, restart_policy: { condition: 'any', delay: '1s' } }
+  const { cluster, up, healthyVersions } = await startShop(t, deploy, '--spread')
+  cluster.machines[1]!.engine.create = failOnFullDisk
+  t.has(await up(web('v2', deploy), '--spread'), { code: 0 })
+  t.same(healthyVersions(), ['v2', 'v2', 'v2'])
+  for (const { engine } of cluster.machines) engine.create = failOnFullDisk
+  t.has(await up(web('v3', deploy), '--spread'), { code: 1 })
+  t.same(healthyVersions(), ['v2', 'v2'])
+})
+
 for (const step of ['store its files', 'get its image', 'create its container'] as const) {
   t.test(`a replica leaves a machine that cannot ${step}`, async (t) => {
     const { cluster, directory, up, healthyVersions } = await startShop(t, pauses, '--spread')
