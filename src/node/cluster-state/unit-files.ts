@@ -220,8 +220,15 @@ const noRollout: RolloutRules = {
   groupPlacement: undefined,
 }
 
+const isGrouped = ({ group, machineOf }: PlacementRules): boolean =>
+  group !== undefined || machineOf.length > 0
+
+/** Whether the unit cannot go to another machine on its own. */
 export const isTiedToMachine = ({ placement, needs }: ContainerUnitSpec): boolean =>
-  placement.global || placement.machineId !== undefined || (needs.volumes ?? []).length > 0
+  placement.global ||
+  placement.machineId !== undefined ||
+  isGrouped(placement) ||
+  (needs.volumes ?? []).length > 0
 
 function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
@@ -229,20 +236,21 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const hasHosts = (spec.overlay?.hosts ?? []).length > 0
   // A global unit would wait on all machines for the slowest one. So only each machine's agent keeps its order.
   const writtenData = placement.global ? [] : writtenDataOf(spec)
-  const isGrouped = placement.group !== undefined || placement.machineOf.length > 0
   return {
     update,
     startConditions,
     secrets,
     ...(writtenData.length > 0 && { writtenData }),
     isGlobal: placement.global,
-    ...(!isGrouped && !isTiedToMachine(spec) && { mayChangeMachine: true }),
+    ...(!isTiedToMachine(spec) && { mayChangeMachine: true }),
     isOrderedAcrossMachines: spec.orderScope === 'cluster',
     ...(hasStartHooks(spec) && { hasStartHooks: true }),
     ...(hasHosts && update?.ignoresErrorRate !== true && { comparesErrorRates: true }),
     task: spec.waitsForAttach ? 'one-off' : spec.hasJobMode ? 'job-mode' : undefined,
     networks: Object.fromEntries(own.map(({ network }) => [network.Name, JSON.stringify(network)])),
-    groupPlacement: isGrouped ? toHex(sha1(utf8(JSON.stringify([placement, needs])))) : undefined,
+    groupPlacement: isGrouped(placement)
+      ? toHex(sha1(utf8(JSON.stringify([placement, needs]))))
+      : undefined,
   }
 }
 

@@ -768,6 +768,15 @@ t.test('up waits while a replica leaves a full machine, but not if all are full'
   t.same(healthyVersions(), ['v2', 'v2'])
 })
 
+t.test('an update stops no replica of a project on one read-only machine', async (t) => {
+  const { cluster, up, fewestHealthy } = await startShop(t, pauses, '--no-spread')
+  cluster.machines.find(({ engine }) => engine.running.length > 0)!.engine.imageStore.isReadOnly =
+    true
+  await cluster.runFor(10_000)
+  t.has(await up(web('v2', pauses), '--no-spread'), { code: 1 })
+  t.equal(fewestHealthy(), 3)
+})
+
 for (const step of ['store its files', 'get its image', 'create its container'] as const) {
   t.test(`a replica leaves a machine that cannot ${step}`, async (t) => {
     const { cluster, directory, up, healthyVersions } = await startShop(t, pauses, '--spread')
