@@ -922,6 +922,7 @@ export class Agent {
     metrics.count('jangada_unit_starts_total', { outcome: outcome.kind })
     if (outcome.kind === 'failed' && !outcome.isImageFailure)
       this.#machineConditions.onContainerStartFailed()
+    if (outcome.kind === 'failed' && outcome.fault === 'machine') this.#imageGc.checkSoon()
     const desired = this.#placedUnits.desired?.find(({ name }) => name === action.unit)
     const details = { action, outcome, desired, nowMs: clock.monotonicMs() }
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))

@@ -124,6 +124,11 @@ export class ImageGc {
     if (this.#options.clock.monotonicMs() >= this.#nextCheckMs) this.#checkTask.request()
   }
 
+  /** Measures the disk and removes unused images now, and not only at the next regular check. */
+  checkSoon(): void {
+    this.#checkTask.request()
+  }
+
   /** Returns a `copyImage` that also remembers the copied image. */
   remembering(copyImage: CopyImage): CopyImage {
     return (name, options) => {

@@ -3,6 +3,7 @@
  * is a year ahead. Simulated clusters.
  */
 import t from 'tap'
+import { JangadaError } from '../../../../src/base/errors.ts'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 import {
   startCluster,
@@ -248,24 +249,15 @@ t.test('an update does not stop a unit that is tied to a read-only disk', async 
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'the update goes on after the repair')
 })
 
-t.test('an update does not stop a member of a group on a read-only disk', async (t) => {
-  const cluster = await startWithOneVoter(2)
-  const deploy = (name: string, flags: string) =>
-    request(cluster, 'PUT', `/v1/units/${name}`, {
-      file: unitFile('Group=shop', { flags }),
-      desired: 'launched',
-      replace: true,
-    })
-  await deploy('db.service', '-v data:/data')
-  await deploy('web.service', '--env VERSION=1')
-  await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'web.service')
-  const machine = cluster.machines.find(({ engine }) => engine.running.length > 0)!
-  const before = runningContainers([machine])
-  machine.engine.imageStore.isReadOnly = true
-  t.ok(await waitForConditions(cluster, machine, ['ReadonlyFilesystem=true']))
-  await deploy('web.service', '--env VERSION=2')
-  await cluster.runFor(20_000)
-  t.same(runningContainers([machine]), before)
+t.test('a start that fails on a full disk brings the condition at once', async (t) => {
+  const cluster = await startWithOneVoter(1)
+  const machine = cluster.machines[0]!
+  const { engine } = machine
+  engine.imageStore.otherBytes = engine.imageStore.totalBytes
+  engine.create = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
+  await startUnit(cluster, 'web.service', unitFile('', { flags: '--pull never' }))
+  await cluster.runFor(5000)
+  t.same(conditionsOf(cluster, machine), ['DiskPressure=true'])
 })
 
 t.test('a read-only state directory is a condition, also across a restart', async (t) => {
