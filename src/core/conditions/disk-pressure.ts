@@ -21,6 +21,16 @@ export const diskThreshold: Threshold = {
   endsAfterMs: 0,
 }
 
+/** The engine writes a few dozen small files for each container. */
+const containerNeeds = { bytes: 2 ** 20, inodes: 64 }
+
+/** `totalInodes` is 0 on file systems that create inodes on demand. */
+export const hasRoomForContainer = (
+  disk: Readonly<Record<'freeBytes' | 'totalInodes' | 'freeInodes', number>>,
+): boolean =>
+  disk.freeBytes >= containerNeeds.bytes &&
+  (disk.totalInodes === 0 || disk.freeInodes >= containerNeeds.inodes)
+
 export interface DiskUse {
   /** The path on the machine. */
   readonly path: string

@@ -32,6 +32,9 @@ import { silentForMsMax } from '../replica/heartbeat-messages.ts'
 import { countEngineCalls, countReconcile, type ReconcileCause } from './agent-metrics.ts'
 import type { AgentOptions } from './agent-options.ts'
 import { EngineWatch, noLiveRestoreEvent } from './engine/watch.ts'
+import { withRemedy } from '../../base/text/reasons.ts'
+import { hasRoomForContainer } from '../../core/conditions/disk-pressure.ts'
+import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { ReportLoop } from './status/report-loop.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
 import { resolveContainer } from './unit-container.ts'
@@ -728,6 +731,7 @@ export class Agent {
         const problem = this.#machineConditions.whyEngineCannotWrite
         if (problem !== undefined && staysOnItsMachine(spec))
           throw new StartNotAllowed(problem, 'resource', 'machine')
+        await this.#requireRoomForUpdate(spec)
       },
       secrets: this.#unitSecrets,
       ...this.#resources,
@@ -745,6 +749,20 @@ export class Agent {
       onStuck: (unit, id, error) => this.#stuckContainers.add(unit, id, error),
       onChange: () => this.#reconcile('work'),
     })
+  }
+
+  /** `DiskPressure` says too little: it begins while containers still start, and may be a minute old. */
+  async #requireRoomForUpdate(spec: ContainerUnitSpec): Promise<void> {
+    if (!staysOnItsMachine(spec)) return
+    const { containers, facts } = this.#options
+    const disk = await containers.diskSpace().catch(() => undefined)
+    if (disk === undefined || hasRoomForContainer(disk)) return
+    this.#imageGc.checkSoon()
+    const problem = {
+      message: `the disk at ${disk.path} on ${facts.name} has no room for a new container`,
+      remedy: 'free space there, or drain the machine',
+    }
+    throw new StartNotAllowed(withRemedy(problem), 'resource', 'machine')
   }
 
   async #savePreviousRun(unit: UnitName, id: string): Promise<void> {

@@ -249,6 +249,31 @@ t.test('an update does not stop a unit that is tied to a read-only disk', async 
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'the update goes on after the repair')
 })
 
+t.test('an update does not stop a unit that is tied to a full disk', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const machine = cluster.machines[1]!
+  const { imageStore } = machine.engine
+  const deploy = (version: number) =>
+    request(cluster, 'PUT', '/v1/units/here.service', {
+      file: unitFile(`MachineID=${machine.id}\nUpdateParallelism=1`, {
+        flags: `--env VERSION=${version}`,
+      }),
+      desired: 'launched',
+      replace: true,
+    })
+  await deploy(1)
+  await waitUntilUnitsRunExactlyOnce(cluster, 'here.service')
+  const before = runningContainers([machine])
+  imageStore.otherBytes = imageStore.totalBytes
+  await deploy(2)
+  await cluster.runFor(15_000)
+  t.same(runningContainers([machine]), before)
+  t.same(conditionsOf(cluster, machine), ['DiskPressure=true'], 'the machine says why at once')
+  imageStore.otherBytes = imageStore.totalBytes * 0.97
+  const isReplaced = () => runningContainers([machine]).some((each) => !before.includes(each))
+  t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'a little room is enough')
+})
+
 t.test('a start that fails on a full disk brings the condition at once', async (t) => {
   const cluster = await startWithOneVoter(1)
   const machine = cluster.machines[0]!
