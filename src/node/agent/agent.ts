@@ -35,6 +35,7 @@ import { EngineWatch, noLiveRestoreEvent } from './engine/watch.ts'
 import { withRemedy } from '../../base/text/reasons.ts'
 import { hasRoomForContainer } from '../../core/conditions/disk-pressure.ts'
 import type { ContainerUnitSpec } from '../../core/units/types.ts'
+import { conditionsAfterRegistration } from '../../core/records/schemas/machine.ts'
 import { ReportLoop } from './status/report-loop.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
 import { resolveContainer } from './unit-container.ts'
@@ -223,14 +224,16 @@ export class Agent {
       // redacted from that output.
       await this.#unitSecrets.load()
       const { store, machineId, volumeAgent } = this.#options
-      const [states, machine] = await Promise.all([
+      const [states, machine, { bootId }] = await Promise.all([
         readReportedStates(store, machineId),
         readRecord(store, machines, machineId),
+        this.#hostFacts(),
         // No unit starts before this.
         volumeAgent?.withdrawLastRounds(),
       ])
       this.#previousStates = states
-      this.#machineConditions.restore(machine?.value.conditions ?? [])
+      // The record may still be that of the previous boot.
+      this.#machineConditions.restore(conditionsAfterRegistration(machine?.value, bootId) ?? [])
       this.#reconcile('placements')
       void this.#registration.rebooted.then(() => this.#reportReboot())
       return true

@@ -285,6 +285,22 @@ t.test('a start that fails on a full disk brings the condition at once', async (
   t.same(conditionsOf(cluster, machine), ['DiskPressure=true'])
 })
 
+t.test('a condition that a boot has ended does not come back', async (t) => {
+  const cluster = await startWithOneVoter(2)
+  const machine = cluster.machines[1]!
+  machine.engine.volumes.isPoolReadOnly = true
+  t.ok(await waitForConditions(cluster, machine, ['PoolUnwritable=true']))
+  const before = await eventMessages(cluster, 'machine.condition')
+  machine.losePower()
+  await cluster.runFor(15_000)
+  machine.engine.volumes.isPoolReadOnly = false
+  machine.engine.volumeTools.testWriteMs = 4000
+  machine.restorePower()
+  await cluster.runFor(15_000)
+  t.same(conditionsOf(cluster, machine), [])
+  t.same(await eventMessages(cluster, 'machine.condition'), before)
+})
+
 t.test('a read-only state directory is a condition, also across a restart', async (t) => {
   const cluster = await startWithOneVoter(2)
   const machine = cluster.machines[1]!
