@@ -102,7 +102,12 @@ async function runsToRead(runs: LocalRuns, request: ReadRequest): Promise<readon
     throw new JangadaError('JGD_NOT_FOUND', message)
   }
   const run = await runs.previousRunOf(unit)
-  return run !== undefined && (run.generation ?? 0) >= generationMin ? [run] : []
+  if (run === undefined || (run.generation ?? 0) < generationMin) return []
+  if (run.isOutdated) {
+    const message = 'the previous container was removed before its output was saved'
+    throw new JangadaError('JGD_NOT_FOUND', message)
+  }
+  return [run]
 }
 
 /** A container's output is saved just before the container is removed, so `previous` may also be in `current`. */

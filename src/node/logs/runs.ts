@@ -14,6 +14,8 @@ export interface Run {
   readonly isJobInstance?: boolean
   /** Set if the container was removed and only part of its output was saved. The saved part begins at this time. */
   readonly savedSinceUs?: number
+  /** Only for a saved run: a later container has run, and its output is lost. */
+  readonly isOutdated?: true
   /** Whether more lines may come. */
   isRunning(): boolean
   /**

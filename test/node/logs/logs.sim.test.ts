@@ -468,6 +468,26 @@ t.test('the previous run is found on the machine that the unit has left', async 
   t.same((await read(cluster, n3, 'unit=web.service&previous')).texts, ['first run'])
 })
 
+t.test('an older run is not shown as the previous one, if that was removed by hand', async (t) => {
+  const cluster = await startCluster(3)
+  const machine = cluster.machines[0]!
+  await startOn(cluster, machine, web)
+  print(machine, web, 'first run')
+  await setDesiredState(cluster, web, 'loaded')
+  await cluster.runFor(5000)
+  await setDesiredState(cluster, web, 'launched')
+  await waitUntilUnitsRunExactlyOnce(cluster, web)
+  await cluster.runFor(1000)
+  t.has(await read(cluster, machine, 'unit=web.service&previous'), { texts: ['first run'] })
+  print(machine, web, 'second run')
+  machine.engine.removeContainer(containerOf(machine, web))
+  await cluster.runFor(5000)
+  const { texts, notices } = await read(cluster, machine, 'unit=web.service&previous')
+  t.notOk(texts.includes('first run'))
+  t.equal(notices.length, 1)
+  t.ok((await read(cluster, machine, 'unit=web.service')).texts.includes('first run'))
+})
+
 t.test('the journal of a systemd unit can be followed, and survives a power cut', async (t) => {
   const cluster = await startCluster(3)
   await request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })

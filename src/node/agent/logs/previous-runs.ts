@@ -24,6 +24,8 @@ const sizeMax = 131_072
 /** A longer line is truncated, so that it does not displace all other lines. */
 const lineLengthMax = sizeMax / 2
 const runsMax = 128
+/** More containers than a machine removes between two listings. */
+const offeredMax = 4096
 const linesMax = 1000
 /** How long a start waits for the output of the previous run. */
 const outputTimeoutMs = 2000
@@ -35,6 +37,8 @@ const savedRunSchema = Type.Object({
   generation: Type.Integer(),
   /** True if earlier lines of the output were dropped. */
   isTruncated: Type.Boolean(),
+  /** A later container has run, and its output could not be saved. */
+  isOutdated: Type.Optional(Type.Literal(true)),
   lines: linesSchema,
 })
 export type SavedRun = Readonly<Type.Static<typeof savedRunSchema>>
@@ -53,6 +57,8 @@ export class PreviousRuns {
   #files: Set<string> | undefined
   /** The ids of recently removed containers that had printed nothing. No file was saved for them. */
   readonly #silent = new Map<string, true>()
+  /** The ids that were recently passed to `save`. */
+  readonly #offered = new Map<string, true>()
 
   constructor(options: PreviousRunsOptions) {
     this.#options = options
@@ -64,6 +70,7 @@ export class PreviousRuns {
    */
   async save(unit: string, containerId: string, generation: number): Promise<void> {
     const { disk, log } = this.#options
+    setNewest(this.#offered, containerId, true, offeredMax)
     try {
       const { lines, hasDropped: isTruncated } = await this.#lastLines(containerId)
       // A container that was created and never ran must not replace the output of an earlier run.
@@ -77,16 +84,36 @@ export class PreviousRuns {
         files.delete(oldest)
         await disk.remove(`${directory}/${oldest}`)
       }
-      const run: SavedRun = { v: 1, containerId, generation, isTruncated, lines }
-      // Write and rename, so that no reader sees a partial file. Skip fsync: it would delay the unit's next start.
-      const draft = `${directory}/${name}.new`
-      await disk.remove(draft)
-      const bytes = utf8(JSON.stringify(run))
-      await withFile(disk, draft, { create: true }, (file) => file.write(0, bytes))
-      await disk.rename(draft, `${directory}/${name}`)
+      await this.#write(unit, { v: 1, containerId, generation, isTruncated, lines })
     } catch (error) {
       log.debug('cannot keep the output of a run', { unit, cause: describeError(error) })
+      await this.#markOutdated(unit, containerId)
     }
+  }
+
+  /** Call this when a container that has run is gone, whoever has removed it. */
+  onRemoved(unit: string, containerId: string): void {
+    if (!this.#offered.has(containerId)) void this.#markOutdated(unit, containerId)
+  }
+
+  /** Never rejects. */
+  async #markOutdated(unit: string, lostId: string): Promise<void> {
+    const saved = await this.read(unit)
+    if (saved === undefined || saved.containerId === lostId || saved.isOutdated) return
+    await this.#write(unit, { ...saved, isOutdated: true }).catch((error: unknown) => {
+      this.#options.log.debug('cannot mark a saved run', { unit, cause: describeError(error) })
+    })
+  }
+
+  /** Writes and renames, so that no reader sees a partial file. Skips fsync, which would delay the unit's next start. */
+  async #write(unit: string, run: SavedRun): Promise<void> {
+    const { disk } = this.#options
+    const path = `${directory}/${fileOf(unit)}`
+    const draft = `${path}.new`
+    await disk.remove(draft)
+    const bytes = utf8(JSON.stringify(run))
+    await withFile(disk, draft, { create: true }, (file) => file.write(0, bytes))
+    await disk.rename(draft, path)
   }
 
   /** Undefined when no earlier run of the unit is known here, or its file cannot be read. */

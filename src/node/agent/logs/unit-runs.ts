@@ -16,7 +16,7 @@ export interface UnitRunsOptions {
   readonly clusterId: string
   readonly containers: Pick<Containers, 'logs' | 'watchLogs'>
   readonly hostUnits: Pick<HostUnits, 'logs' | 'watchLogs'>
-  readonly previousRuns: Pick<PreviousRuns, 'read' | 'hadNoOutput'>
+  readonly previousRuns: Pick<PreviousRuns, 'read' | 'hadNoOutput' | 'onRemoved'>
 }
 
 const runningStates: ReadonlySet<ContainerFacts['state']> = new Set([
@@ -31,6 +31,8 @@ export class UnitRuns implements LocalRuns {
   #runs: readonly Run[] = []
   /** The ids of the containers that were running when the engine last answered. */
   #running: ReadonlySet<string> = new Set()
+  /** The runs of the containers when the engine last answered. */
+  #containerRuns: readonly Run[] = []
   #installedHostUnits: ReadonlySet<string> = new Set()
   #isEngineReachable = false
   /** A fingerprint of the last `update` arguments, used to skip updates that change nothing. */
@@ -52,11 +54,17 @@ export class UnitRuns implements LocalRuns {
     const running = started.flatMap(({ id, state }) => (runningStates.has(state) ? id : []))
     if (containers !== undefined) this.#running = new Set(running)
     this.#installedHostUnits = new Set(hostUnits)
-    this.#runs = [
-      ...started.flatMap((container) => this.#runOfContainer(container) ?? []),
-      ...hostUnits.map((unit) => this.#runOfJournal(unit)),
-    ]
+    const containerRuns = started.flatMap((container) => this.#runOfContainer(container) ?? [])
+    if (containers !== undefined) this.#noticeRemovals(containerRuns)
+    this.#runs = [...containerRuns, ...hostUnits.map((unit) => this.#runOfJournal(unit))]
     for (const listener of this.#listeners) listener()
+  }
+
+  #noticeRemovals(containerRuns: readonly Run[]): void {
+    const ids = new Set(containerRuns.map(({ id }) => id))
+    for (const { unit, id, isJobInstance } of this.#containerRuns)
+      if (!ids.has(id) && isJobInstance !== true) this.#options.previousRuns.onRemoved(unit, id)
+    this.#containerRuns = containerRuns
   }
 
   list(): readonly Run[] {
@@ -76,6 +84,7 @@ export class UnitRuns implements LocalRuns {
       id: saved.containerId,
       generation: saved.generation,
       ...(saved.isTruncated && { savedSinceUs: saved.lines[0]?.timeUs ?? 0 }),
+      ...(saved.isOutdated && { isOutdated: true }),
       isRunning: () => false,
       read: (options) => readSaved(saved, options),
       watch: async () => undefined,
