@@ -42,6 +42,8 @@ export type Condition =
       readonly reason: string
       readonly isRunning?: true
       readonly needsOperator?: true
+      /** The unit has no machine while its volume is copied. */
+      readonly awaitsVolume?: true
     }
 
 /** A container that has restarted this often is not going to stay up. Many restart a few times while a database starts. */
@@ -79,7 +81,7 @@ export function conditionOf(facts: Facts): Condition {
     .toSorted((a, b) => bestFirst.indexOf(a.kind) - bestFirst.indexOf(b.kind))
   if (best !== undefined) return best
   if (lockedVolume !== undefined)
-    return { kind: 'starting', reason: lockedVolumeMessage(lockedVolume) }
+    return { kind: 'starting', reason: lockedVolumeMessage(lockedVolume), awaitsVolume: true }
   if (isOnLostMachine) return { kind: 'unplaced', reason: 'its machine is lost' }
   if (crash?.hash !== hash) return { kind: 'unplaced', reason: 'no machine can run it now' }
   const isMachineFault = crash.isMachineFault === true

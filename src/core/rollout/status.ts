@@ -277,15 +277,13 @@ const rankOf = ({ wait, change, turn }: JudgedReplica): number | undefined =>
 
 export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait | undefined {
   if (!isLaunched(replica) || (isSettled(replica, input) && !replica.isInDoubt)) return undefined
-  const { unit, machine, pointer, change, condition } = replica
+  const { unit, machine, pointer } = replica
   const cause = causeOf(replica, input)
   const { kind, needsUser } = cause
   const earlier = reportedProblem(input.service)
   const isSame =
     earlier?.unit === unit.name && earlier.machine === machine && earlier.hash === pointer.hash
-  // A container that fails again and again runs now and then. Its failure stands until it has settled.
-  if (isSame && earlier.kind === 'failure' && change === undefined && condition.kind !== 'failed')
-    return { ...earlier, isProblem: true }
+  if (isSame && stillStands(earlier, replica)) return { ...earlier, isProblem: true }
   const isReported = isSame && earlier.kind === kind
   if (cause.isMachineFault && !isReported && isAboutToMove(replica, input)) {
     const move = { kind: 'start', reason: cause.reason, needsUser: false } as const
@@ -296,6 +294,16 @@ export function judgeWait(replica: TimedReplica, input: JudgeInput): JudgedWait 
   // The time starts again after a client's request, because the agent may not have seen the request yet.
   const fact = `${kind} ${machine} ${pointer.hash} ${input.service.observed}`
   return { ...wait, isProblem: isReported || input.watch.hasLasted(fact, problemMs[kind]) }
+}
+
+/**
+ * A container that fails again and again runs now and then, so its failure stands until it has settled. The fault of a
+ * machine ends when the unit leaves with its volume.
+ */
+function stillStands(earlier: Wait, { change, condition }: Replica): boolean {
+  if (earlier.kind !== 'failure' || change !== undefined || condition.kind === 'failed')
+    return false
+  return !(earlier.isMachineFault && condition.kind === 'starting' && condition.awaitsVolume)
 }
 
 /** Whether another machine is about to try a replica that its first machine cannot start. */

@@ -24,6 +24,13 @@ import {
   unitFile,
   explainPlacement,
 } from '../../../sim/helpers/unit-helpers.ts'
+import {
+  begin,
+  deployWriter,
+  startVolumeCluster,
+  startWriter,
+  untilPhase,
+} from '../../../sim/helpers/volume-helpers.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 
 t.setTimeout(240_000)
@@ -272,6 +279,20 @@ t.test('an update does not stop a unit that is tied to a full disk', async (t) =
   imageStore.otherBytes = imageStore.totalBytes * 0.97
   const isReplaced = () => runningContainers([machine]).some((each) => !before.includes(each))
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'a little room is enough')
+})
+
+t.test('an update is no longer paused when its volume leaves the full disk', async (t) => {
+  const cluster = await startVolumeCluster()
+  const { imageStore } = (await startWriter(cluster, 'UpdateParallelism=1')).engine
+  await cluster.runFor(5000)
+  imageStore.otherBytes = imageStore.totalBytes
+  await deployWriter(cluster, 'UpdateParallelism=2')
+  await cluster.runFor(15_000)
+  const services = () => request(cluster, 'GET', '/v1/services')
+  const paused = { services: [{ phase: 'paused' }] }
+  t.match(await services(), paused)
+  await untilPhase(cluster, await begin(cluster, { kind: 'move', volume: 'data' }), 'starting')
+  t.notMatch(await services(), paused)
 })
 
 t.test('a start that fails on a full disk brings the condition at once', async (t) => {
