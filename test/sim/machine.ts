@@ -185,6 +185,8 @@ export class SimulatedMachine {
   stateDiskSpace: DiskSpace | undefined
   /** Only what the checks of conditions see, and only with `stateDiskSpace`. */
   isStateDiskReadOnly = false
+  /** Since Linux 6.12, only a write shows that an ext4 has failed. */
+  isReadOnlyDiskMarked = true
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
@@ -341,10 +343,10 @@ export class SimulatedMachine {
         mountPoints: async () => this.mountPoints,
         pathState: async (path) => this.paths.get(path),
         devices: async () => undefined,
-        detectFileSystemFailure: async (path) => {
+        detectFileSystemFailure: async (path, shouldTestWrite) => {
           const isState = path === this.stateDiskSpace?.path
           const isReadOnly = isState ? this.isStateDiskReadOnly : this.engine.imageStore.isReadOnly
-          return isReadOnly ? 'EROFS' : undefined
+          return isReadOnly && (shouldTestWrite || this.isReadOnlyDiskMarked) ? 'EROFS' : undefined
         },
         kernelResources: async () => this.kernelResources,
         hasEngineFirewallRules: async () => this.hasEngineRules,

@@ -34,7 +34,6 @@ import type { AgentOptions } from './agent-options.ts'
 import { EngineWatch, noLiveRestoreEvent } from './engine/watch.ts'
 import { withRemedy } from '../../base/text/reasons.ts'
 import { hasRoomForContainer } from '../../core/conditions/disk-pressure.ts'
-import type { ContainerUnitSpec } from '../../core/units/types.ts'
 import { conditionsAfterRegistration } from '../../core/records/schemas/machine.ts'
 import { ReportLoop } from './status/report-loop.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
@@ -729,12 +728,10 @@ export class Agent {
         this.#volumeGuard.predecessors.requireNone(spec)
       },
       requireReplacementAllowed: async (spec, container) => {
+        // A unit that can move may lose its old container and fail here, because the leader then moves it.
+        // The disk comes first: if it is broken, the other checks fail too, and would blame the file.
+        if (staysOnItsMachine(spec)) await this.#requireDiskForUpdate()
         await requireUsable(spec, container)
-        // Any other unit may lose its old container and fail here, because the leader then moves it.
-        const problem = this.#machineConditions.whyEngineCannotWrite
-        if (problem !== undefined && staysOnItsMachine(spec))
-          throw new StartNotAllowed(problem, 'resource', 'machine')
-        await this.#requireRoomForUpdate(spec)
       },
       secrets: this.#unitSecrets,
       ...this.#resources,
@@ -754,9 +751,11 @@ export class Agent {
     })
   }
 
-  /** `DiskPressure` says too little: it begins while containers still start, and may be a minute old. */
-  async #requireRoomForUpdate(spec: ContainerUnitSpec): Promise<void> {
-    if (!staysOnItsMachine(spec)) return
+  /** Tests the disk itself. The conditions may be a minute old, and `DiskPressure` begins while containers still start. */
+  async #requireDiskForUpdate(): Promise<void> {
+    await this.#machineConditions.testEngineDisk()
+    const fault = this.#machineConditions.whyEngineCannotWrite
+    if (fault !== undefined) throw new StartNotAllowed(fault, 'resource', 'machine')
     const { containers, facts } = this.#options
     const disk = await containers.diskSpace().catch(() => undefined)
     if (disk === undefined || hasRoomForContainer(disk)) return

@@ -145,6 +145,8 @@ export class MachineConditions {
   readonly #nextTestWriteMs = { engine: -Infinity, state: -Infinity }
   /** Unfinished checks. A check of a hung disk may never return. */
   readonly #diskChecks = new Map<DiskName, { hasTimedOut: boolean; timer: Timer }>()
+  /** The updates of several units wait for the same test write. */
+  #engineDiskTest: Promise<void> | undefined
   /** True once the engine has answered, or has been silent for too long. */
   #isEngineStateKnown = false
   #isRestored = false
@@ -167,6 +169,18 @@ export class MachineConditions {
   /** Undefined while the engine can write to its disk. */
   get whyEngineCannotWrite(): string | undefined {
     return this.#readOnly.engine && withRemedy(this.#readOnly.engine)
+  }
+
+  /** Makes a test write to the engine's disk now. */
+  async testEngineDisk(): Promise<void> {
+    const { enginePath, clock } = this.#options
+    const path = enginePath()
+    if (path === undefined) return
+    this.#nextTestWriteMs.engine = -Infinity
+    const test = () => this.#checkWritable('engine', path, clock.monotonicMs())
+    this.#engineDiskTest ??= this.#checkDisk('engine', test)
+    await this.#engineDiskTest
+    this.#engineDiskTest = undefined
   }
 
   /**

@@ -281,6 +281,23 @@ t.test('an update does not stop a unit that is tied to a full disk', async (t) =
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'a little room is enough')
 })
 
+t.test('an update finds a failed disk that only a write shows', async (t) => {
+  const cluster = await startVolumeCluster()
+  const rules = 'UpdateFailureAction=rollback\nUpdateParallelism='
+  const machine = await startWriter(cluster, `${rules}1`)
+  await cluster.runFor(5000)
+  const before = runningContainers([machine])
+  machine.engine.imageStore.isReadOnly = true
+  machine.isReadOnlyDiskMarked = false
+  await deployWriter(cluster, `${rules}2`)
+  await cluster.runFor(15_000)
+  t.same(runningContainers([machine]), before)
+  t.same(conditionsOf(cluster, machine), ['ReadonlyFilesystem=true'])
+  t.match(await request(cluster, 'GET', '/v1/services'), {
+    services: [{ phase: 'paused', waitsFor: { isMachineFault: true } }],
+  })
+})
+
 t.test('an update is no longer paused when its volume leaves the full disk', async (t) => {
   const cluster = await startVolumeCluster()
   const { imageStore } = (await startWriter(cluster, 'UpdateParallelism=1')).engine
