@@ -214,8 +214,9 @@ export class HeartbeatRelay {
     )
     const { run, sequence } = last.heartbeat.position
     const position = { run, sequence: sequence + 1 }
-    // `wallMs` is left out: it is old, and the leader would conclude that the clock of the machine is behind.
-    const { wallMs: _, ...heartbeat } = last.heartbeat
+    // The measurements are old. The leader would conclude that the machine's clock is behind. And a connection may end
+    // only after a reboot, which has ended the conditions.
+    const { wallMs: _wallMs, conditions: _conditions, ...heartbeat } = last.heartbeat
     const stopNotice = { ...heartbeat, position, silentForMs: crashSilenceMs }
     // The verdict is not used.
     this.receive(machine, stopNotice).catch(() => undefined)

@@ -339,6 +339,31 @@ t.test('a condition that a boot has ended does not come back', async (t) => {
   t.same(await eventMessages(cluster, 'machine.condition'), before)
 })
 
+t.test('the late end of an old connection brings no condition back', async (t) => {
+  const cluster = await startCluster(3, 3)
+  const [machine, voter] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+  const { relay } = voter.process!.core!
+  const { bootId } = cluster.records.machines.values.find(({ id }) => id === machine.id)!
+  const peer = {
+    machineId: machine.id,
+    keyHash: '',
+    clusterId: '',
+    roleCeiling: 'worker',
+    remoteAddress: '10.0.0.99',
+  } as const
+  const conditions = [
+    { type: 'PoolUnwritable', status: true, reason: 'MountedReadOnly', message: 'old' },
+  ]
+  const position = { run: 'earlier', sequence: 1 }
+  const memberId = memberIdOf(machine)
+  void relay.receive(machine.id, { position, bootId, memberId, silentForMs: 0, conditions }, peer)
+  await cluster.runFor(5000)
+  const before = await eventMessages(cluster, 'machine.condition')
+  relay.onConnectionEnd(peer)
+  await cluster.runFor(5000)
+  t.same(await eventMessages(cluster, 'machine.condition'), before)
+})
+
 t.test('a read-only state directory is a condition, also across a restart', async (t) => {
   const cluster = await startWithOneVoter(2)
   const machine = cluster.machines[1]!
