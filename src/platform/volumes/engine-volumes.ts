@@ -22,6 +22,8 @@ export interface EngineVolume {
   readonly mountPoint: string
 }
 
+const mayRun = (state: string): boolean => !['created', 'exited', 'dead'].includes(state)
+
 export class EngineVolumes {
   readonly #connection: DockerConnection
   #stuck: string | undefined
@@ -54,13 +56,23 @@ export class EngineVolumes {
     const all = await this.#connection.read((docker, abortSignal) =>
       docker.listContainers({ all: true, filters: { volume: [name] }, abortSignal }),
     )
-    return all
-      .map(({ Names, State, Labels: labels }) => ({
-        name: Names[0]?.slice(1) ?? '',
-        isRunning: !['created', 'exited', 'dead'].includes(State),
-        clusterId: labels[clusterLabel],
-      }))
-      .filter((container) => container.name !== holderName(name))
+    const users: VolumeDescription['containers'][number][] = []
+    for (const { Id, Names, State, Labels: labels } of all) {
+      const user = { name: Names[0]?.slice(1) ?? '', clusterId: labels[clusterLabel] }
+      if (user.name === holderName(name)) continue
+      // One container that runs for certain keeps the volume in use, so the others need no inspection.
+      const isInUse = users.some(({ isRunning }) => isRunning)
+      users.push({ ...user, isRunning: mayRun(State) && (isInUse || (await this.#mayRun(Id))) })
+    }
+    return users
+  }
+
+  /** The engine's list may be out of date, even for good: `findings/docker-list-freezes-on-a-read-only-disk.sh`. */
+  async #mayRun(id: string): Promise<boolean> {
+    const found = await this.#connection
+      .read((docker, abortSignal) => docker.getContainer(id).inspect({ abortSignal }))
+      .catch(ifNotFound)
+    return found !== undefined && mayRun(found.State.Status)
   }
 
   /** A directory in the pool stays where it is. Any other one becomes the engine's. */
