@@ -187,6 +187,8 @@ export class SimulatedMachine {
   isStateDiskReadOnly = false
   /** Since Linux 6.12, only a write shows that an ext4 has failed. */
   isReadOnlyDiskMarked = true
+  /** A test write to the engine's disk never ends. */
+  doEngineWritesHang = false
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
@@ -345,6 +347,7 @@ export class SimulatedMachine {
         devices: async () => undefined,
         detectFileSystemFailure: async (path, shouldTestWrite) => {
           const isState = path === this.stateDiskSpace?.path
+          if (!isState && shouldTestWrite && this.doEngineWritesHang) await new Promise(() => {})
           const isReadOnly = isState ? this.isStateDiskReadOnly : this.engine.imageStore.isReadOnly
           return isReadOnly && (shouldTestWrite || this.isReadOnlyDiskMarked) ? 'EROFS' : undefined
         },

@@ -56,9 +56,11 @@ export const hostPathsVolumeOf = (unit: string): string => `${unit}:paths`
 
 export const isHostPathsVolume = (volume: string): boolean => volume.endsWith(':paths')
 
+/** `data` is the name of a volume, or a host path. */
+export const isHostPath = (data: string): boolean => data.startsWith('/')
+
 /** Names a volume or a host path in a message. */
-export const describeData = (data: string): string =>
-  data.startsWith('/') ? data : `volume ${data}`
+export const describeData = (data: string): string => (isHostPath(data) ? data : `volume ${data}`)
 
 /** Names an entry of `Needs.volumes` in a message, after "its". */
 export const describeVolume = (volume: string): string =>

@@ -24,11 +24,13 @@ export const diskThreshold: Threshold = {
 /** The engine writes a few dozen small files for each container. */
 const containerNeeds = { bytes: 2 ** 20, inodes: 64 }
 
-/** `totalInodes` is 0 on file systems that create inodes on demand. */
+/** The engine may use what is reserved for root. `totalInodes` is 0 on file systems that create inodes on demand. */
 export const hasRoomForContainer = (
-  disk: Readonly<Record<'freeBytes' | 'totalInodes' | 'freeInodes', number>>,
+  disk: Readonly<Record<'freeBytes' | 'totalInodes' | 'freeInodes', number>> & {
+    readonly reservedBytes?: number
+  },
 ): boolean =>
-  disk.freeBytes >= containerNeeds.bytes &&
+  disk.freeBytes + (disk.reservedBytes ?? 0) >= containerNeeds.bytes &&
   (disk.totalInodes === 0 || disk.freeInodes >= containerNeeds.inodes)
 
 export interface DiskUse {

@@ -4,6 +4,7 @@
  * `docs/explanation/services.md` describes the model, and `test/core/rollout/testdata` has its cases. `memory.ts` explains
  * why a step costs only what has changed.
  */
+import { isHostPath } from '../../base/units/resources.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
 import { startFaultOf } from '../../base/units/run.ts'
 import { byInstance, pointerOn, replicaNames } from '../../base/units/services.ts'
@@ -205,7 +206,9 @@ function dependencyWait(
   if (service.record?.kind !== 'counted' && !rules.isOrderedAcrossMachines) return undefined
   const wait = dependencies.waitOf(rules, purpose)
   if (wait !== undefined || purpose === 'serve' || rules.writtenData === undefined) return wait
-  return removedWriterWait(rules.writtenData, siblings())
+  // A global unit would wait on all machines for the slowest one. For its volumes, each machine's agent keeps the order.
+  const awaited = rules.isGlobal ? rules.writtenData.filter(isHostPath) : rules.writtenData
+  return removedWriterWait(awaited, siblings())
 }
 
 function holdOf(input: StepInput, rules: RolloutRules): Hold | undefined {

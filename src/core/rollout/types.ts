@@ -25,7 +25,7 @@ export interface RolloutRules {
   /** The container runs to its end once: a one-off container, or a unit with `hasJobMode`. */
   readonly task: 'one-off' | 'job-mode' | undefined
   readonly secrets: readonly string[]
-  /** The volumes and host paths that the unit writes to. Absent if there are none, and for a global unit. */
+  /** The volumes and host paths that the unit writes to. Absent if there are none. */
   readonly writtenData?: readonly string[]
   /** The settings of each network that the unit creates, by name. Only their equality matters. */
   readonly networks: Readonly<Record<string, string>>

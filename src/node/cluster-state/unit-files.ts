@@ -234,8 +234,7 @@ function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
   const { update, startConditions, secrets, placement, needs } = spec
   const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
   const hasHosts = (spec.overlay?.hosts ?? []).length > 0
-  // A global unit would wait on all machines for the slowest one. So only each machine's agent keeps its order.
-  const writtenData = placement.global ? [] : writtenDataOf(spec)
+  const writtenData = writtenDataOf(spec)
   return {
     update,
     startConditions,

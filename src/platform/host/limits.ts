@@ -150,9 +150,9 @@ export async function readDiskSpace(directory: string): Promise<DiskSpace | unde
     ffree: freeInodes,
   } = await statfs(directory)
   const totalBytes = (blocks - bfree + bavail) * bsize
-  return totalBytes > 0
-    ? { path: directory, totalBytes, freeBytes: bavail * bsize, totalInodes, freeInodes }
-    : undefined
+  if (totalBytes <= 0) return undefined
+  const free = { freeBytes: bavail * bsize, reservedBytes: (bfree - bavail) * bsize }
+  return { path: directory, totalBytes, ...free, totalInodes, freeInodes }
 }
 
 /**

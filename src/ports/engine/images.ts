@@ -69,4 +69,6 @@ export interface RegistryImage {
 export interface DiskSpace extends FileSystemSpace {
   /** The path on the machine. */
   readonly path: string
+  /** Free for root only, and so for the engine. Not a part of `freeBytes` or `totalBytes`. */
+  readonly reservedBytes?: number
 }

@@ -1,5 +1,9 @@
 import t from 'tap'
-import { updateDiskPressure, initialDiskState } from '../../../src/core/conditions/disk-pressure.ts'
+import {
+  hasRoomForContainer,
+  updateDiskPressure,
+  initialDiskState,
+} from '../../../src/core/conditions/disk-pressure.ts'
 import {
   initialKernelResourcesState,
   updateKernelResources,
@@ -75,3 +79,12 @@ t.test('a full /run is disk pressure, and a restart tells it from a full disk', 
   t.same(initialKernelResourcesState(known).conditions, run.conditions)
   t.same(initialDiskState('engine', known).conditions, disk.conditions)
 })
+
+t.test(
+  'the engine has room for a container in the blocks that are reserved for root',
+  async (t) => {
+    const full = { freeBytes: 0, totalInodes: 0, freeInodes: 0 }
+    t.notOk(hasRoomForContainer(full))
+    t.ok(hasRoomForContainer({ ...full, reservedBytes: 2 ** 30 }))
+  },
+)

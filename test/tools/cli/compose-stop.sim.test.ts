@@ -161,6 +161,19 @@ t.test('a renamed service stays on the machine that has its host path', async (t
   }
 })
 
+t.test('a service with other placement rules does not inherit the host path', async (t) => {
+  const on = (name: string) => ({
+    image,
+    init: true,
+    volumes: ['/srv/data:/data'],
+    deploy: { placement: { constraints: [`node.hostname == ${name}`] } },
+  })
+  const { compose, rewrite, running } = await startShop(t, '--spread', { db: on('m1') })
+  rewrite({ pg: on('m2') })
+  t.has(await compose('up --remove-orphans'), { code: 0 })
+  t.equal(running().find(({ service }) => service === 'pg')?.machine.name, 'm2')
+})
+
 /** The run of `dump` has not ended when the service becomes `export`. */
 async function renameSchedule(t: Test) {
   const dump = { image, init: true, 'x-schedule': { cron: '*/5 * * * * *', attempts: 1 } }

@@ -60,7 +60,7 @@ import {
 import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-images.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/schemas/machine.ts'
-import { type Clock, Sleeper, type Timer } from '../../../ports/clock.ts'
+import { type Clock, Sleeper, type Timer, waitAtMost } from '../../../ports/clock.ts'
 import type { Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { DiskSpace } from '../../../ports/engine/images.ts'
@@ -171,16 +171,17 @@ export class MachineConditions {
     return this.#readOnly.engine && withRemedy(this.#readOnly.engine)
   }
 
-  /** Makes a test write to the engine's disk now. */
+  /** Makes a test write to the engine's disk now, unless a check runs or has found a fault. A disk that hangs is a fault. */
   async testEngineDisk(): Promise<void> {
     const { enginePath, clock } = this.#options
     const path = enginePath()
-    if (path === undefined) return
+    if (path === undefined || this.#readOnly.engine !== undefined) return
     this.#nextTestWriteMs.engine = -Infinity
     const test = () => this.#checkWritable('engine', path, clock.monotonicMs())
-    this.#engineDiskTest ??= this.#checkDisk('engine', test)
-    await this.#engineDiskTest
-    this.#engineDiskTest = undefined
+    this.#engineDiskTest ??= this.#checkDisk('engine', test).finally(() => {
+      this.#engineDiskTest = undefined
+    })
+    await waitAtMost(clock, diskTimeoutMs + 1000, this.#engineDiskTest)
   }
 
   /**

@@ -281,6 +281,20 @@ t.test('an update does not stop a unit that is tied to a full disk', async (t) =
   t.ok(await cluster.runUntil(isReplaced, conditionMsMax), 'a little room is enough')
 })
 
+t.test('an update on a disk that hangs pauses, and keeps the old container', async (t) => {
+  const cluster = await startVolumeCluster()
+  const machine = await startWriter(cluster, 'UpdateParallelism=1')
+  await cluster.runFor(5000)
+  const before = runningContainers([machine])
+  machine.doEngineWritesHang = true
+  await deployWriter(cluster, 'UpdateParallelism=2')
+  await cluster.runFor(60_000)
+  t.same(runningContainers([machine]), before)
+  t.match(await request(cluster, 'GET', '/v1/services'), {
+    services: [{ phase: 'paused', waitsFor: { isMachineFault: true } }],
+  })
+})
+
 t.test('an update finds a failed disk that only a write shows', async (t) => {
   const cluster = await startVolumeCluster()
   const rules = 'UpdateFailureAction=rollback\nUpdateParallelism='

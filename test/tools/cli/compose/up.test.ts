@@ -212,6 +212,15 @@ t.test('a renamed project does not write to a volume beside its old name', async
   t.has(await compose('-p wiki up'), { code: 0 }, 'different services may share a volume')
 })
 
+t.test('a project that only borrows a volume does not keep its owner from it', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  const db = 'db: {image: "db:1", volumes: ["data:/d"]}'
+  write(db, '\nvolumes: {data: {name: shop_data, external: true}}')
+  await compose('-p staging up')
+  write(db, '\nvolumes: {data: {}}')
+  t.match(await compose('up'), { code: 0, err: /warning: .*staging/ })
+})
+
 t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
