@@ -99,7 +99,8 @@ function ofState(state: UnitStateRecord, isFirstMachine: boolean): Condition {
   const { run, message: reason, restarts } = state
   if (startFaultOf(state) === 'machine') {
     const failed = { kind: 'failed', reason, isMachineFault: true } as const
-    if (!isFirstMachine || !waitsForRestart(state)) return failed
+    // While its old container serves, a unit does not ask for another machine.
+    if (!isFirstMachine || !waitsForRestart(state) || state.oldRun !== undefined) return failed
     return { ...failed, firstMachine: state.crashLoop === undefined ? 'retrying' : 'leaving' }
   }
   const health = checkResultOf(state)
