@@ -214,10 +214,10 @@ t.test('a renamed project does not write to a volume beside its old name', async
 
 t.test('a project that only borrows a volume does not keep its owner from it', async (t) => {
   const { write, compose } = await setUpShop(t)
-  const db = 'db: {image: "db:1", volumes: ["data:/d"]}'
-  write(db, '\nvolumes: {data: {name: shop_data, external: true}}')
+  const writer = 'db: {image: "db:1", volumes: ["data:/d"]}'
+  write(writer, '\nvolumes: {data: {name: shop_data, external: true}}')
   await compose('-p staging up')
-  write(db, '\nvolumes: {data: {}}')
+  write(writer, '\nvolumes: {data: {}}')
   t.match(await compose('up'), { code: 0, err: /warning: .*staging/ })
 })
 
