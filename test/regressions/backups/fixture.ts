@@ -31,9 +31,14 @@ export async function startWithWorker(changes: Parameters<typeof addTarget>[1] =
 }
 
 /** Deploys a project whose only service writes to these volumes. */
-export async function deployProject(cluster: SimulatedCluster, name: string, used: string[]) {
-  const services = [{ name: 'db', file: volumes.writerFile('', used), replicas: 1, ports: [] }]
-  await request(cluster, 'PUT', `/v1/projects/${name}`, { services, start: ['db'], basedOn: 0 })
+export async function deployProject(
+  cluster: SimulatedCluster,
+  name: string,
+  used: string[],
+  service = 'db',
+) {
+  const services = [{ name: service, file: volumes.writerFile('', used), replicas: 1, ports: [] }]
+  await request(cluster, 'PUT', `/v1/projects/${name}`, { services, start: [service], basedOn: 0 })
   await volumes.untilWritten(cluster, used.at(-1))
 }
 

@@ -10,7 +10,7 @@ t.setTimeout(300_000)
 
 const cluster = await volumes.startVolumeCluster()
 await f.deployProject(cluster, 'shop', ['shop_db'])
-await f.deployProject(cluster, 'reports', ['shop_db', 'reports_db'])
+await f.deployProject(cluster, 'reports', ['shop_db', 'reports_db'], 'export')
 f.mark(cluster, 'yesterday', 'shop_db')
 await addTarget(cluster)
 await f.backUp(cluster)
