@@ -81,12 +81,9 @@ export const isFailedPull = (result: RunResult): boolean =>
 export const reportedRunOf = (result: RunResult): Run | undefined =>
   result.kind === 'start-failed' || result.kind === 'unhealthy' ? result.reportedRun : undefined
 
-const isFaultOfMachine = (result: RunResult): boolean =>
-  result.kind === 'start-failed' && result.fault === 'machine'
-
 /** A restart speaks against the unit's file. Another pull does not, nor does another try on a broken machine. */
 export const countsAsRestart = (result: RunResult): boolean =>
-  !isFailedPull(result) && !isFaultOfMachine(result)
+  !isFailedPull(result) && !(result.kind === 'start-failed' && result.fault === 'machine')
 
 /** The default of `StartLimitBurst=`. */
 const triesOnMachineMax = 5
@@ -105,20 +102,14 @@ export const isFailedHook = (result: RunResult | undefined): boolean =>
 
 /**
  * Whether the unit starts again. A failed pull is always repeated, whatever `Restart=` says, as in kubelet
- * (ImagePullBackOff). So is a start that has failed by the machine's fault, unless a job or a client waits for the result.
- * A unit that was stopped as unhealthy always starts again too, because the purpose of the stop was to replace its container.
+ * (ImagePullBackOff). A unit that was stopped as unhealthy always starts again too, because the purpose of the stop was
+ * to replace its container.
  */
 export const shouldRestart = (
   result: RunResult,
-  {
-    restart,
-    ignoreFailure,
-    isJobInstance,
-    isOneOff,
-  }: Pick<UnitRules, 'restart' | 'ignoreFailure' | 'isJobInstance' | 'isOneOff'>,
+  { restart, ignoreFailure }: Pick<UnitRules, 'restart' | 'ignoreFailure'>,
 ): boolean =>
   isFailedPull(result) ||
-  (isFaultOfMachine(result) && isJobInstance !== true && isOneOff !== true) ||
   result.kind === 'unhealthy' ||
   reportedRunOf(result) !== undefined ||
   restartsAfter[restart].includes(classOf(result, ignoreFailure))

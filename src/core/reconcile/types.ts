@@ -19,8 +19,6 @@ export interface UnitRules {
   readonly startLimit: { readonly burst: number; readonly resetAfterMs: number }
   /** Another machine could take over this unit alone. */
   readonly mayMove?: boolean
-  /** A client attaches to the container, as for `compose run`. */
-  readonly isOneOff?: boolean
   /** An exit with an error counts as a success. */
   readonly ignoreFailure: boolean
   readonly after: readonly string[]

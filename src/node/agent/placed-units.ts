@@ -321,7 +321,6 @@ const rulesOf = (spec: ContainerUnitSpec): UnitRules => ({
   startLimit: spec.placement.global || spec.job ? noStartLimit : spec.startLimit,
   mayMove: !spec.placement.global && spec.job === undefined && spec.placement.group === undefined,
   isJobInstance: spec.job !== undefined,
-  isOneOff: spec.waitsForAttach,
   autoRemoves: spec.autoRemoves === true,
   hasStartHooks: hasStartHooks(spec),
   ignoreFailure: spec.container.ignoreFailure,

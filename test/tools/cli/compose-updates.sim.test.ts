@@ -749,14 +749,6 @@ t.test('a pull that fails on a full disk pauses the update, and rolls nothing ba
 
 const failOnFullDisk = () => Promise.reject(new JangadaError('JGD_DISK_FULL', 'no space'))
 
-t.test('a replica without a restart policy leaves a machine that cannot start it', async (t) => {
-  const deploy = { ...pauses, restart_policy: { condition: 'none' } }
-  const { cluster, up, healthyVersions } = await startShop(t, deploy, '--spread')
-  cluster.machines[1]!.engine.create = failOnFullDisk
-  await up(web('v2', deploy), '--spread --no-wait')
-  t.ok(await cluster.runUntil(() => healthyVersions().join() === 'v2,v2,v2', 60_000))
-})
-
 t.test('up waits while a replica leaves a full machine, but not if all are full', async (t) => {
   const deploy = { ...pauses, restart_policy: { condition: 'any', delay: '1s' } }
   const { cluster, up, healthyVersions } = await startShop(t, deploy, '--spread')
