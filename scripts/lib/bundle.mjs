@@ -130,7 +130,7 @@ export async function bundle(entry, outfile, plugins = []) {
     // V8 keeps the source in memory, so white space is removed. Names are kept and lines are short, because a
     // stack trace from a machine must be readable, and an uncaught error prints its line.
     minifyWhitespace: true,
-    lineLimit: 160,
+    lineLimit: 500,
     legalComments: 'none',
     logLevel: 'warning',
     metafile: true,
